@@ -60,6 +60,8 @@ struct Era {
     /// The latest stamp and where it lies in the room, in ticks.
     stamp: u32,
     position: i64,
+    /// The position of its first stamp, if that is known.
+    start: Option<i64>,
 }
 
 impl Era {
@@ -120,8 +122,8 @@ impl Timeline {
             let joined = timeline.eras[0].filter(|e| e.position(known.stamp_ms) == known.position);
             let era = joined.unwrap_or_else(|| {
                 timeline.opened += 1;
-                let era =
-                    Era { id: timeline.opened, stamp: known.stamp_ms, position: known.position };
+                let (stamp, position) = (known.stamp_ms, known.position);
+                let era = Era { id: timeline.opened, stamp, position, start: None };
                 timeline.eras = [Some(era), timeline.eras[0]];
                 era
             });
@@ -265,7 +267,8 @@ impl Timeline {
         };
         // The track's own offset first, then the one that the other track has moved to.
         let own_is_older = self.eras[1].is_some_and(|e| e.id == cursor.era);
-        for slot in if own_is_older { [1, 0] } else { [0, 1] } {
+        let stays = own_is_older && !self.shares_outage(track, stamp);
+        for slot in if stays { [1, 0] } else { [0, 1] } {
             let Some(era) = &mut self.eras[slot] else { continue };
             let position = era.position(stamp);
             if !fits(position) || (cursor.reached.is_some() && era.id < cursor.era) {
@@ -283,6 +286,19 @@ impl Timeline {
         (position, Turn::Opened)
     }
 
+    /// Whether `track` has a hole before `stamp` where the newer offset leaves out one of the other track. By then the
+    /// room may have advanced so far that its own offset fits, too; keeping that would shift it by the whole outage.
+    fn shares_outage(&self, track: TrackId, stamp: u32) -> bool {
+        let ([Some(newer), Some(own)], Some(reached)) =
+            (self.eras, self.tracks[index(track)].reached)
+        else {
+            return false;
+        };
+        own.position(stamp) > reached + self.interval(track) + HOLE_MS * TICKS_PER_MS
+            && newer.position(stamp) < own.position(stamp)
+            && newer.start.is_some_and(|start| reached <= start + BACKWARD_MS * TICKS_PER_MS)
+    }
+
     /// Expected length of a frame of `track`, in ticks.
     fn interval(&self, track: TrackId) -> i64 {
         let ticks = match (track, &self.audio) {
@@ -295,7 +311,8 @@ impl Timeline {
     fn open_era(&mut self, stamp: u32, start: u64) -> i64 {
         let position = i64::try_from(start).unwrap_or(i64::MAX);
         self.opened += 1;
-        self.eras = [Some(Era { id: self.opened, stamp, position }), self.eras[0]];
+        let era = Era { id: self.opened, stamp, position, start: Some(position) };
+        self.eras = [Some(era), self.eras[0]];
         position
     }
 

@@ -169,21 +169,18 @@ impl Segmenter {
         }
     }
 
-    /// A publish begins without a discontinuity, and the audio clock was `before` until now. If the last publish has left
-    /// its audio behind its video, the track continues from there, so that the gap is filled like any other.
+    /// A publish begins without a discontinuity, and the audio clock was `before` until now. The track continues on its
+    /// sample grid, so that a gap is filled like any other.
     pub(in crate::segmenter) fn continue_audio(&mut self, mut before: AudioClock) {
         let Some(start) = self.timeline.audio().map(AudioClock::end) else { return };
         let gap_ms = start.saturating_sub(before.end()) / 90;
-        if gap_ms <= TOLERANCE_MS.unsigned_abs() {
-            return;
-        }
         let can_fill = self.silence().is_some();
         match self.timeline.audio_mut() {
             Some(clock) if can_fill && gap_ms <= MAX_LATENESS_MS + 2 * WAIT_MS => {
                 before.append(0);
                 *clock = before;
             }
-            _ => self.discontinuity_due = true,
+            _ => self.discontinuity_due = gap_ms > TOLERANCE_MS.unsigned_abs(),
         }
     }
 

@@ -110,6 +110,40 @@ fn audio_returns_with_frozen_timestamps() {
     assert!(room.frames(TrackId::Audio).last().unwrap().dts > 23 * 48_000);
 }
 
+/// After a loss, video returns at a key frame, later than the audio.
+#[test]
+fn outage_of_both_tracks_keeps_the_lip_sync() {
+    let index = |frame: &Frame| u64::from_be_bytes(frame.payload[..8].try_into().unwrap());
+    for (from, length) in (6_100..8_000).step_by(300).zip([400, 1_300, 2_400, 3_000].repeat(2)) {
+        for (audio_lag_ms, key_ms) in [(0, 2_000), (300, 2_000), (0, 1), (300, 1)] {
+            let source = Source { duration_ms: 20_000, audio_lag_ms, ..Source::default() };
+            let mut room = room(&source, |track, ms| {
+                let step = if track == TrackId::Video { key_ms } else { 1 };
+                !(from..u64::next_multiple_of(from + length, step)).contains(&ms)
+            });
+            room.end();
+            let [video, audio] =
+                [TrackId::Video, TrackId::Audio].map(|it| *room.frames(it).last().unwrap());
+            let video_ms = (index(video) * 3_000 - video.dts) / 90;
+            let audio_ms = (index(audio) * 1_024).saturating_sub(audio.dts) / 48;
+            let case = format!("{length} ms from {from}, lag {audio_lag_ms}, keys {key_ms}");
+            assert!(video_ms.abs_diff(audio_ms) <= 60, "{case}: {video_ms} and {audio_ms}");
+        }
+    }
+}
+
+/// Chromium stalls at a hole of 30 ms.
+#[test]
+fn next_publisher_continues_the_audio_without_a_hole() {
+    for short_ms in (0..120).step_by(10) {
+        let source = Source { duration_ms: 4_000, ..Source::default() };
+        let mut room = room(&source, |track, ms| track == TrackId::Video || ms < 4_000 - short_ms);
+        room.publish(&source);
+        room.end();
+        assert_eq!((room.counters().discontinuities, longest_hole(&room, TrackId::Audio)), (0, 0));
+    }
+}
+
 #[test]
 fn late_audio_follows_the_silence() {
     for from in [3_000, 3_007, 3_013] {
