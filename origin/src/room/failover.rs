@@ -26,6 +26,12 @@ const RETURN_MS: u64 = 10_000;
 const MAX_DOUBLINGS: u32 = 5;
 /// Time on air after which earlier failures are forgotten.
 const PROVEN_MS: u64 = 60_000;
+/// Age of the standby's key frame up to which a planned switch waits for the end of a group of B-frames, and up to which
+/// it happens at all.
+const CUT_WAIT_MS: u64 = 300;
+pub(super) const LATEST_CUT_MS: u64 = 400;
+/// Error of rounded timestamps.
+const ROUNDING_MS: i64 = 5;
 
 /// Why a room switches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -47,8 +53,10 @@ pub(super) struct Condition {
     last: Option<(u64, u32)>,
     interval_ms: u64,
     has_video: bool,
-    /// Whether its last video frame was a key frame.
-    is_at_key: bool,
+    /// Arrival of its last key frame.
+    key_arrived_ms: Option<u64>,
+    /// Its latest presentation time less its latest decode time, and the least recent value of that.
+    reordered_ms: (i64, i64),
     deficit_ms: u64,
     /// Timestamp of its last key frame, and whether they are too far apart for a quick switch.
     key_ms: Option<u32>,
@@ -86,7 +94,9 @@ impl Condition {
             self.fault_ms = Some(now_ms);
         }
         if codec.is_video() || !self.has_video {
-            (self.has_video, self.is_at_key) = (codec.is_video(), key);
+            self.has_video = codec.is_video();
+            self.key_arrived_ms = if key { Some(now_ms) } else { self.key_arrived_ms };
+            self.note_order(timing.dts_ms(), timing.cts_ms().into());
             self.note_pace(now_ms, timing.dts_ms());
             self.note_gop(timing.dts_ms(), key);
         }
@@ -105,6 +115,20 @@ impl Condition {
         {
             self.fault_ms = Some(now_ms);
         }
+    }
+
+    fn note_order(&mut self, timestamp_ms: u32, offset_ms: i64) {
+        let (ahead_ms, least_ms) = self.reordered_ms;
+        let step_ms = self.last.map(|last| timestamp_ms.wrapping_sub(last.1));
+        self.reordered_ms = step_ms.map_or((offset_ms, offset_ms), |step_ms| {
+            let ahead_ms = offset_ms.max(ahead_ms - i64::from(step_ms));
+            (ahead_ms, ahead_ms.min(least_ms + 1))
+        });
+    }
+
+    /// Whether a cut would leave a hole in the presentation, at which browsers stall.
+    fn awaits_b_frames(&self) -> bool {
+        self.reordered_ms.0 > self.reordered_ms.1 + ROUNDING_MS
     }
 
     fn note_gop(&mut self, timestamp_ms: u32, is_key: bool) {
@@ -181,7 +205,11 @@ impl Condition {
             return Some(Reason::Degraded);
         }
         let wait_ms = RETURN_MS << self.failures.saturating_sub(1).min(MAX_DOUBLINGS);
-        match is_preferred && self.is_at_key && self.is_ready(now_ms, active) {
+        let from_ms = if active.awaits_b_frames() { CUT_WAIT_MS } else { 0 };
+        let is_at_key = self
+            .key_arrived_ms
+            .is_some_and(|at_ms| (from_ms..=LATEST_CUT_MS).contains(&(now_ms - at_ms)));
+        match is_preferred && is_at_key && self.is_ready(now_ms, active) {
             true if self.is_requested => Some(Reason::Manual),
             true if self.is_steady_for(now_ms, wait_ms)
                 && !self.had_fault_within(now_ms, wait_ms) =>
@@ -305,6 +333,29 @@ mod tests {
             switches(|main, codec, ms| (slide(main, ms) && codec == Codec::Avc).then_some(ms))
                 .is_empty()
         );
+    }
+
+    #[test]
+    fn planned_switch_waits_for_the_b_frames_of_the_encoder_on_air() {
+        let frame = |ms: u64, offset_ms, key| Packet::Frame {
+            track: 0,
+            codec: Codec::Avc,
+            timing: Timing::from_ms(ms as u32, offset_ms),
+            key,
+            data: "x".into(),
+        };
+        for key_frame in 50..54 {
+            let [mut active, mut standby] = [Condition::new(0), Condition::new(0)];
+            standby.is_requested = true;
+            let last = (0..100_u64).find(|number| {
+                let ms = number * 40;
+                // A P-frame, and the pyramid before it.
+                active.note(ms, &frame(ms, [200, 80, 0, 40][*number as usize % 4], false));
+                standby.note(ms, &frame(ms, 0, *number == key_frame));
+                standby.takes_over(ms, &active, true).is_some()
+            });
+            assert_eq!(last, Some(key_frame | 3));
+        }
     }
 
     #[test]

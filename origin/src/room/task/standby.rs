@@ -13,7 +13,7 @@ use super::{Task, Waiting};
 use crate::ingest::replay::Replay;
 use crate::ingest::{self, IngestMessage, Pushed};
 use crate::room::core::Decision;
-use crate::room::failover::{Condition, Reason};
+use crate::room::failover::{Condition, LATEST_CUT_MS, Reason};
 use crate::room::life::MAX_CHALLENGERS;
 use crate::room::metrics::Gauged;
 use crate::room::{Answer, Pairing, State};
@@ -195,8 +195,9 @@ impl Task {
         let (now_ms, Some(mut next)) = (self.now_ms(), self.pair.standby.take()) else { return };
         let challengers = std::mem::take(&mut self.waiting);
         challengers.iter().for_each(|challenger| self.core.withdraw(challenger.id));
-        // The backlog of a key frame that has just arrived is nothing, whatever the lead.
-        let allowed_ms = (MAX_LEAD_MS - self.core.lead_ms(now_ms)).max(100).cast_unsigned();
+        // A planned switch has its key frame, whatever the lead.
+        let allowed_ms = (MAX_LEAD_MS - self.core.lead_ms(now_ms)).max(0).cast_unsigned();
+        let allowed_ms = allowed_ms.max(LATEST_CUT_MS + 100);
         let has_gop = next.replay.key_frame_ms().is_some_and(|at_ms| now_ms - at_ms <= allowed_ms);
         let messages = next.replay.from((!has_gop).then(|| next.replay.next()));
         let id =
