@@ -30,8 +30,8 @@ const MAX_LATENESS: Duration = Duration::from_secs(1);
 const MAX_WAIT: Duration = Duration::from_secs(8);
 /// Error of a segment's start that is no jump. Old playlists have whole seconds.
 const TOLERANCE_US: u64 = 900_000;
-/// Distance up to which the first segments of two playlists are taken to share a clock.
-const MAX_START_SKEW_US: u64 = 120_000_000;
+/// The same for one of two playlists at its start and after missing segments, where it keeps the clock of the other.
+const MAX_SKEW_US: u64 = 120_000_000;
 
 pub(super) struct Player {
     /// The variant first.
@@ -117,16 +117,18 @@ impl Lane {
     /// Places a segment on the timeline, which starts at 0.
     fn take(
         &mut self,
-        Loaded { mut packets, duration, is_discontinuous }: Loaded,
+        Loaded { mut packets, duration, is_discontinuous, follows_gap }: Loaded,
         shared_us: &mut Option<i64>,
     ) {
         packets.retain(|packet| packet.track().is_none_or(|(kind, _)| Some(kind) != self.ignored));
+        let (own_us, expected_us) = self.position_us.unzip();
         if let Some(start_us) = super::start_us(&packets) {
-            let (own_us, expected_us) = self.position_us.unzip();
             let exact_us = expected_us.unwrap_or(0) - start_us;
-            let tolerance_us = if own_us.is_some() { TOLERANCE_US } else { MAX_START_SKEW_US };
-            let known =
-                [shared_us.filter(|it| Some(*it) != own_us), own_us.filter(|_| !is_discontinuous)];
+            let keeps_gap = follows_gap && self.ignored.is_some();
+            let tolerance_us = if keeps_gap { MAX_SKEW_US } else { TOLERANCE_US };
+            let continues =
+                |it: &i64| !is_discontinuous && *it >= exact_us - TOLERANCE_US.cast_signed();
+            let known = [shared_us.filter(|it| Some(*it) != own_us), own_us.filter(continues)];
             let offset_us =
                 known.into_iter().flatten().find(|it| it.abs_diff(exact_us) <= tolerance_us);
             let offset_us = offset_us.unwrap_or_else(|| *shared_us.insert(exact_us));
@@ -134,11 +136,56 @@ impl Lane {
             self.position_us =
                 Some((offset_us, start_us + offset_us + duration.as_micros() as i64));
         }
-        packets.retain(|packet| {
-            packet
-                .time_us()
-                .is_none_or(|time_us| time_us >= 0 || self.ignored != Some(TrackId::Video))
-        });
+        // Audio may begin before the video.
+        if follows_gap && self.ignored == Some(TrackId::Video) {
+            let from_us = expected_us.map_or(0, |it| it - PACE.as_micros() as i64);
+            packets.retain(|packet| packet.time_us().is_none_or(|time_us| time_us >= from_us));
+        }
         self.packets = packets.into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use media::codec::Codec;
+    use media::packet::Timing;
+
+    use super::*;
+
+    /// The times in seconds that segments of 6 s get. Each is a track, its own time, and whether it follows a gap.
+    fn placed(is_split: bool, segments: &[(Codec, u32, bool)]) -> Vec<Option<i64>> {
+        let mut lanes = [TrackId::Video, TrackId::Audio].map(|ignored| Lane {
+            loaded: mpsc::channel(1).1,
+            packets: VecDeque::new(),
+            ignored: is_split.then_some(ignored),
+            position_us: None,
+            _loader: AbortOnDropHandle::new(tokio::spawn(async {})),
+        });
+        let mut shared_us = None;
+        let place = |&(codec, time_s, follows_gap): &(Codec, u32, bool)| {
+            let timing = Timing::from_ms(time_s * 1000, 0);
+            let packets =
+                vec![Packet::Frame { track: 0, codec, timing, key: true, data: "x".into() }];
+            let (duration, lane) =
+                (Duration::from_secs(6), &mut lanes[usize::from(codec.is_video())]);
+            let loaded = Loaded { packets, duration, is_discontinuous: false, follows_gap };
+            lane.take(loaded, &mut shared_us);
+            Some(lane.packets.front()?.time_us()? / 1_000_000)
+        };
+        segments.iter().map(place).collect()
+    }
+
+    #[tokio::test]
+    async fn separate_audio_stays_in_sync_across_missing_segments_and_restarts() {
+        use Codec::{Aac, Avc};
+        let start = [(Avc, 60, true), (Aac, 60, true)];
+        let after = |more: &[_]| placed(true, &[&start, more].concat()).split_off(2);
+        for (whole, lacking) in [(Avc, Aac), (Aac, Avc)] {
+            let segments = [(whole, 66, false), (lacking, 72, true), (whole, 72, false)];
+            assert_eq!(after(&segments), [6, 12, 12].map(Some));
+        }
+        let restart = [(Avc, 6, true), (Aac, 0, true), (Aac, 6, false)];
+        assert_eq!(after(&restart), [Some(6), None, Some(6)]);
+        assert_eq!(placed(false, &[(Avc, 60, true), (Avc, 72, true)]), [0, 6].map(Some));
     }
 }

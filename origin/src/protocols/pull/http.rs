@@ -131,9 +131,13 @@ pub(super) struct Player {
 
 impl Player {
     /// For a body whose [start](Body::start) has arrived.
-    pub(super) fn new(body: Body) -> Self {
+    pub(super) fn new(body: Body) -> Result<Self, Failure> {
         let demuxer = body.unread.starts_with(&[TS_SYNC]).then(Demuxer::default);
-        Self { body, tags: Reader::tolerant(), demuxer }
+        if demuxer.is_none() && !body.unread.is_empty() && !body.unread.starts_with(b"FLV") {
+            let why = "the response is not FLV, MPEG-TS or HLS; check the source's URL";
+            return Err(Failure::Unusable(why.to_owned()));
+        }
+        Ok(Self { body, tags: Reader::tolerant(), demuxer })
     }
 
     pub(super) async fn read(&mut self, out: &mut Vec<Packet>) -> Result<(), Failure> {

@@ -53,7 +53,7 @@ impl Player {
                             body.server,
                             Protocol::Hls(hls::Player::open(client, body, played).await?),
                         ),
-                        false => (body.server, Protocol::Http(http::Player::new(body).into())),
+                        false => (body.server, Protocol::Http(http::Player::new(body)?.into())),
                     }
                 }
                 SourceUrl::Rtmp(url) => {

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use media::packet::Packet;
-use media::playlist::remote::{MediaPlaylist, Playlist};
+use media::playlist::remote::{MediaPlaylist, Playlist, Segment};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::info;
 use transport::http_url::HttpUrl;
 
 use super::segments::{Segments, download};
@@ -31,7 +31,10 @@ pub(in crate::protocols::pull) type Played = Arc<Mutex<Option<u64>>>;
 pub(super) struct Loaded {
     pub(super) packets: Vec<Packet>,
     pub(super) duration: Duration,
+    /// Whether the playlist announces other timestamps.
     pub(super) is_discontinuous: bool,
+    /// Whether segments before it are missing.
+    pub(super) follows_gap: bool,
 }
 
 type Output = mpsc::Sender<Result<Loaded, Failure>>;
@@ -77,19 +80,22 @@ impl Loader {
                 (first..).zip(&list.segments).filter(|it| it.0 >= from && !is_short)
             {
                 next = Some(number + 1);
-                let is_discontinuous = segment.is_discontinuous || loaded_until != Some(number);
-                match segments.load(&self.client, &base, (number, segment), is_discontinuous).await
-                {
+                if segment.is_gap {
+                    continue;
+                }
+                let Segment { duration, is_discontinuous, .. } = *segment;
+                let follows_gap = loaded_until != Some(number);
+                let restarts = is_discontinuous || follows_gap;
+                match segments.load(&self.client, &base, (number, segment), restarts).await {
                     Ok(packets) => {
-                        let loaded =
-                            Loaded { packets, duration: segment.duration, is_discontinuous };
+                        let loaded = Loaded { packets, duration, is_discontinuous, follows_gap };
                         out.send(Ok(loaded)).await.map_err(|_| Failure::Closed)?;
                         (loaded_until, skipped, *self.played.lock()) = (next, 0, next);
                     }
                     Err(failure @ (Failure::Status(_) | Failure::Media(_)))
                         if skipped < MAX_SKIPPED =>
                     {
-                        debug!(%failure, "HLS segment skipped");
+                        info!(number, reason = %failure, "HLS segment skipped");
                         skipped += 1;
                     }
                     Err(failure) => return Err(failure),

@@ -42,9 +42,6 @@ impl Segments {
         (number, segment): (u64, &Segment),
         is_discontinuous: bool,
     ) -> Result<Vec<Packet>, Failure> {
-        if segment.is_gap {
-            return Ok(Vec::new());
-        }
         // A restarted server may reuse its names.
         if is_discontinuous {
             *self = Self::default();
