@@ -65,6 +65,15 @@ fn format(form: TagForm) -> &'static dyn Format {
 #[derive(Debug)]
 pub(crate) struct Prepared(ViewerGuard, Option<Switcher>);
 
+impl Prepared {
+    /// The length of the cached GOP.
+    pub(crate) fn cached_ms(&self) -> Option<u64> {
+        let ring = self.0.ring();
+        let (key, last) = (ring.get(ring.newest_key()?)?, ring.chunks().next_back()?);
+        Some(last.span.end.saturating_sub(key.span.start))
+    }
+}
+
 /// Waits until `room` can be served as the query asks. None if it must be opened again.
 pub(crate) async fn prepare(
     rooms: &Arc<Rooms>,
