@@ -194,7 +194,10 @@ impl Job {
         self.pending.sent(Instant::now(), frame.dts, pts, cues);
         self.frames += 1;
         let dts = frame.dts.saturating_sub(start);
-        let frame = Frame { dts, cts: frame.cts.saturating_add_unsigned(PTS_SHIFT), ..frame };
+        let mut frame = Frame { dts, cts: frame.cts.saturating_add_unsigned(PTS_SHIFT), ..frame };
+        if let Some(codec) = codec.filter(|_| frame.key) {
+            frame.payload = codec.with_immediate_recovery(frame.payload);
+        }
         let at = |ticks| TrackTimes { video: Some(ticks), audio: None };
         let (number, end) = (PartNumber(self.frames), at(dts + self.frame_ticks));
         let fragment = fmp4::part(&self.config, number, at(dts), end, &[frame])?;

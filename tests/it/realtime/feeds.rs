@@ -197,6 +197,37 @@ async fn latency_of_8_s_at_25_mbit_loses_nothing() -> Result<()> {
     node.kill().await
 }
 
+/// Chromium's software decoder cannot start without an IDR picture.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
+async fn renditions_of_feeds_without_idr_pictures_have_them() -> Result<()> {
+    let (data, dir) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let (node, ready) = dev(data.path(), &["transcode.ladder=144p", "transcode.viewers=0"]).await?;
+    let plays = VIDEO_FEEDS[1..3].iter().map(async |(name, options)| {
+        let feed = encode(&dir.path().join(name), 30, &format!("{options} -s 320x180")).await?;
+        let options = SrtOptions::default().streamid(format!("live/{name}"));
+        let sending = send(ready.srt.context("SRT")?, options, &feed[position(&feed, 700)..]);
+        let watching = async {
+            let path = format!("/live/{name}.flv?q=144p");
+            let mut viewer = flv::Viewer::when_live(ready.http[0], &path).await?.keeping_bytes();
+            viewer.watch(|seen| seen.keys >= 3).await?;
+            let file = dir.path().join(format!("{name}.flv"));
+            std::fs::write(&file, viewer.bytes())?;
+            let line =
+                format!("-v fatal -show_entries frame=key_frame,height -of csv {}", file.display());
+            let (out, _) = tool::run("ffprobe", &Vec::from_iter(line.split(' ')), PATIENCE).await?;
+            ensure!(out.matches("frame,1,144").count() >= 2, "{name}: {out}");
+            Ok(())
+        };
+        tokio::select! {
+            sent = sending => sent.and(Err(anyhow::anyhow!("{name}: no rendition"))),
+            watched = watching => watched,
+        }
+    });
+    try_join_all(plays).await?;
+    node.kill().await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ffmpeg"]
 async fn interlaced_video_is_reported_and_its_renditions_are_deinterlaced() -> Result<()> {

@@ -97,7 +97,7 @@ impl NalCodec {
         Some((bodies, rest.into()))
     }
 
-    fn before_slices(self, payload: &[u8]) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn before_slices(self, payload: &[u8]) -> impl Iterator<Item = &[u8]> {
         let is_slice = move |kind: u8| self.picture_types() >> kind & 1 == 1;
         let units = nal_units(payload, 4).map_while(Result::ok);
         units.take_while(move |nal| !self.nal_type(nal).is_some_and(is_slice))

@@ -10,6 +10,8 @@ const LASTING_SEI_TYPES: [u8; 7] = [6, 45, 47, 137, 144, 147, 148];
 
 /// ISO/IEC 14496-10, D.1.8.
 const RECOVERY_POINT: usize = 6;
+/// An SEI unit with its length, and a recovery point whose `recovery_frame_cnt` is 0. It overrides an earlier one.
+const IMMEDIATE_RECOVERY: [u8; 9] = [0, 0, 0, 5, 6, 6, 1, 0xc4, 0x80];
 
 /// Start of caption data in a registered user data message (ATSC A/72 part 1, 6.4.2).
 const CAPTION_DATA: &[u8] = b"\xb5\x00\x31GA94\x03";
@@ -28,6 +30,16 @@ impl NalCodec {
     pub(super) fn is_recovery_point(self, nal: &[u8]) -> bool {
         let messages = self.sei(nal).filter(|_| self == Self::Avc);
         messages.is_some_and(|messages| message_types(messages).any(|it| it == RECOVERY_POINT))
+    }
+
+    /// A key frame that a decoder marks as one. With intra refresh, it would mark none, and withhold the first pictures.
+    #[must_use]
+    pub fn with_immediate_recovery(self, key: Bytes) -> Bytes {
+        if !self.before_slices(&key).any(|nal| self.is_recovery_point(nal)) {
+            return key;
+        }
+        let at = self.before_slices(&key).map(|nal| 4 + nal.len()).sum();
+        [&key[..at], &IMMEDIATE_RECOVERY, &key[at..]].concat().into()
     }
 
     /// The access unit without the SEI units that belong to one moment.
