@@ -19,8 +19,10 @@ use crate::packet::{HIGH_BIT, Packet, Writer, control};
 use crate::{Datagrams, Error};
 
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time without any packet after which the peer is gone. Its last message may have been lost.
-const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time without any packet after which the peer is gone, as in libsrt. Its last message may have been lost.
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same beyond a long latency, within which an outage can be repaired.
+const LATENCY_MARGIN: Duration = Duration::from_secs(2);
 /// Copies of the last message, which is not acknowledged.
 const SHUTDOWN_COPIES: usize = 3;
 
@@ -46,6 +48,7 @@ pub struct Connection {
     /// The zero of its timestamps.
     started: Instant,
     heard: Instant,
+    timeout: Duration,
     next_keepalive: Instant,
     end: Option<End>,
 }
@@ -68,6 +71,8 @@ impl Connection {
             response: agreement.response,
             started,
             heard: now,
+            timeout: PEER_TIMEOUT
+                .max(agreement.latency.max(agreement.peer_latency) + LATENCY_MARGIN),
             next_keepalive: now + KEEPALIVE_INTERVAL,
             end: None,
         }
@@ -97,7 +102,7 @@ impl Connection {
             return;
         }
         let writer = &mut self.writer(now, out);
-        if now >= self.heard + PEER_TIMEOUT {
+        if now >= self.heard + self.timeout {
             writer.empty(control::SHUTDOWN, 0);
             return self.finish(End::TimedOut);
         }

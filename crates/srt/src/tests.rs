@@ -92,6 +92,8 @@ fn long_latency_covers_an_outage_at_25_mbit() {
     assert!(pair.read.is_empty());
     pair.run(4_000, 25_000, 0.02);
     pair.run(9_000, 0, 0.02);
+    pair.run(6_000, 0, 1.0);
+    assert!(pair.ends.iter().all(|end| end.end().is_none()));
     assert!(pair.read == pair.written, "{:?}", pair.ends[1].stats());
 }
 
@@ -105,7 +107,7 @@ fn longer_outage_is_skipped_and_a_dead_peer_times_out() {
     pair.run(20_000, 0, 0.0);
     assert!(pair.read.ends_with(&pair.written[before..]) && pair.ends[1].end().is_none());
     assert!((500..700).contains(&pair.ends[1].stats().unrecovered));
-    pair.run(10_100, 0, 1.0);
+    pair.run(5_100, 0, 1.0);
     assert!(pair.ends.iter().all(|end| matches!(end.end(), Some(Error::TimedOut))));
 }
 

@@ -169,6 +169,10 @@ impl Publication {
         self.restrictions = restrictions;
     }
 
+    pub(crate) fn restrictions(&self) -> &Restrictions {
+        &self.restrictions
+    }
+
     /// Notes each frame from now on.
     pub(crate) fn track(&mut self) -> Arc<Progress> {
         let progress = Progress { timestamp_ms: Arc::default(), arrival: Instant::now().into() };
@@ -300,6 +304,11 @@ impl Intake {
     #[must_use]
     pub fn end(&self) -> End {
         self.end.get().copied().unwrap_or(End::Disconnected)
+    }
+
+    /// Whether the publish has ended at its publisher's connection, and not on the way from there.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.end.get().is_some()
     }
 
     /// Ends the publish: the encoder is told why and disconnected. The first kick counts.

@@ -1,4 +1,4 @@
-//! What the configuration forbids a push: more than `room.max_bitrate`, and codecs that an earlier release dropped.
+//! What the configuration forbids a push: more than `room.max_bitrate`, and what an earlier release did not do.
 
 use base::{Reason, Refusal, Release};
 use config::Config;
@@ -17,8 +17,8 @@ const MAX_CREDIT_S: f64 = 20.0;
 #[derive(Debug, Default)]
 pub(crate) struct Restrictions {
     bitrate: Option<Budget>,
-    /// 0.2.0 replaced these with silence in MPEG-TS, and players that lack them would lose the video too.
-    drops_rare_audio: bool,
+    /// Whether MPEG-TS is read as by 0.2.0.
+    is_legacy_srt: bool,
 }
 
 #[derive(Debug)]
@@ -30,8 +30,8 @@ struct Budget {
 
 impl Restrictions {
     pub(crate) fn new(config: &Config, release: Release, protocol: &str) -> Self {
-        let drops_rare_audio = protocol == "srt" && release < Release::V0_3;
-        Self { drops_rare_audio, ..Self::of_bitrate(*config.room.max_bitrate) }
+        let is_legacy_srt = protocol == "srt" && release < Release::V0_3;
+        Self { is_legacy_srt, ..Self::of_bitrate(*config.room.max_bitrate) }
     }
 
     fn of_bitrate(bps: u64) -> Self {
@@ -53,11 +53,19 @@ impl Restrictions {
         Err(Refusal::new(Reason::RateLimited("max_bitrate"), why))
     }
 
-    /// Applies to what no transcoder has taken.
+    /// The program that a query chooses. 0.2.0 left this parameter to the back-end.
+    pub(crate) fn program(&self, query: &str) -> Option<u16> {
+        let value = query.split('&').find_map(|pair| pair.strip_prefix("program="))?;
+        // No program has the number 0, so the push is refused with the list of programs.
+        (!self.is_legacy_srt).then(|| value.parse().unwrap_or(0))
+    }
+
+    /// Applies to what no transcoder has taken. 0.2.0 replaced these codecs with silence, and players that lack them
+    /// would lose the video too.
     pub(super) fn filter(&self, message: IngestMessage) -> IngestMessage {
         match message {
             IngestMessage::Packet(Packet::Config { codec, .. } | Packet::Frame { codec, .. })
-                if self.drops_rare_audio
+                if self.is_legacy_srt
                     && matches!(codec, Codec::Ac3 | Codec::Eac3 | Codec::Opus) =>
             {
                 let name = format!("{} over SRT with compat.release below 0.3", codec.title());
@@ -85,6 +93,16 @@ mod tests {
             }
         }
         None
+    }
+
+    #[test]
+    fn program_is_chosen_only_in_a_cluster_of_this_release() {
+        let program =
+            |release, query| Restrictions::new(&Config::default(), release, "srt").program(query);
+        assert_eq!(program(Release::V0_3, "token=a&program=2"), Some(2));
+        assert_eq!(program(Release::V0_3, "program=two"), Some(0));
+        assert_eq!(program(Release::V0_3, "token=a"), None);
+        assert_eq!(program(Release::V0_2, "token=a&program=2"), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -24,7 +24,7 @@ use media::track::TrackId;
 use meter::Meter as _;
 use prometheus::{IntCounter, Registry};
 use recording::library::Library;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{Instrument as _, info, info_span};
 use transport::outbound::Outbound;
 use wire::RoomId;
@@ -37,7 +37,7 @@ pub use self::url::SourceUrl;
 use crate::ingest::Undelivered;
 use crate::ingest::conversion::Converters;
 use crate::ingest::{self, PublisherInfo, Pushed};
-use crate::ingest::{IngestMessage, Publication};
+use crate::ingest::{End, IngestMessage, Publication};
 use crate::room::task_status::{OFFLINE_PAUSE, Records, Status};
 use crate::room::{Room, State};
 
@@ -285,7 +285,11 @@ impl Task<'_> {
             if is_alive {
                 deadline = Instant::now() + TIMEOUT;
             }
-            tokio::time::timeout_at(deadline, player.read(&mut packets)).await??;
+            let read = async { timeout_at(deadline, player.read(&mut packets)).await? };
+            if let Err(failure) = read.await {
+                publication.end(End::Disconnected);
+                return Err(failure);
+            }
         }
     }
 

@@ -96,6 +96,8 @@ pub(super) struct Core {
     filled: (u64, u64),
     /// Time at which the stream was last continued without its publisher.
     covered_ms: Option<u64>,
+    /// Time for which the last publisher had been silent when it ended.
+    silence_ms: u64,
     /// Time at which renditions stop waiting for a publisher that has left.
     flush_ms: Option<u64>,
     /// Time at which a short segment is closed after its publisher has left.
@@ -208,6 +210,7 @@ impl Core {
             verdicts: Vec::new(),
             filled: (0, 0),
             covered_ms: None,
+            silence_ms: 0,
             flush_ms: None,
             close_ms: None,
         };
@@ -292,7 +295,7 @@ impl Core {
 
     /// Time at which the stream is next continued without its publisher.
     fn cover_ms(&self) -> Option<u64> {
-        let due = self.life.away_since_ms()? + ABSENCE_MS;
+        let due = self.life.away_since_ms()? + ABSENCE_MS.saturating_sub(self.silence_ms);
         Some(self.covered_ms.map_or(due, |last| last + COVER_EVERY_MS).max(due))
     }
 
@@ -465,8 +468,18 @@ impl Core {
         self.publish();
     }
 
-    /// The incumbent ended.
+    /// The incumbent's own connection has ended. No backlog will follow, so its absence counts from its last media.
+    pub(super) fn ended(&mut self, now_ms: u64, out: &mut Vec<Decision>) {
+        let phase = self.life.phase();
+        self.left(now_ms, out);
+        if let Phase::Live { media_ms, .. } = phase {
+            self.silence_ms = now_ms.saturating_sub(media_ms);
+        }
+    }
+
+    /// The incumbent is gone, perhaps only on its way from another node.
     pub(super) fn left(&mut self, now_ms: u64, out: &mut Vec<Decision>) {
+        self.silence_ms = 0;
         if let Phase::Live { .. } = self.life.phase() {
             if self.is_segment_short() {
                 self.close_ms = Some(now_ms + MOVE_NOTICE_MS);
@@ -762,6 +775,19 @@ mod tests {
         let counters = core.segmenter.counters();
         assert!(counters.held_frames > 0, "the absence was not filled");
         assert_eq!((counters.dropped_unusable, counters.silent_frames), (0, 0));
+    }
+
+    #[test]
+    fn absence_counts_from_the_last_media_of_a_publisher_that_timed_out() {
+        let (mut core, mut out) = (core(), Vec::new());
+        core.request_publish(0, 9, 0, &mut out);
+        core.message(0, IngestMessage::Numbered { next: 0 }, &mut out).unwrap();
+        for packet in card_packets().into_iter().take(200) {
+            core.message(1_000, packet.into(), &mut out).unwrap();
+        }
+        core.ended(6_000, &mut out);
+        (6_000..7_000).step_by(100).for_each(|now_ms| core.poll(now_ms, &mut out));
+        assert!(core.segmenter.counters().held_frames > 0);
     }
 
     #[test]

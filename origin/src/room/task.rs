@@ -110,8 +110,10 @@ impl Task {
                 _ if self.core.is_closed() => break,
                 Input::Command(command) => self.command(command, &mut decisions),
                 Input::Messages if batch.is_empty() => {
-                    self.core.left(self.now_ms(), &mut decisions);
-                    self.incumbent = None;
+                    match self.incumbent.take().is_some_and(|it| it.1.pushed.intake.has_ended()) {
+                        true => self.core.ended(self.now_ms(), &mut decisions),
+                        false => self.core.left(self.now_ms(), &mut decisions),
+                    }
                 }
                 Input::Messages => {
                     batch.drain(..).for_each(|message| self.message(message, &mut decisions));

@@ -73,17 +73,18 @@ impl Connection {
         let Shared { entrance, default_room, .. } = &*self.shared;
         let (StreamId { room, token, query }, path) =
             StreamId::parse_with_path(id, default_room.as_ref(), entrance.names.are_any)?;
-        let program = query.split('&').find_map(|pair| pair.strip_prefix("program=")?.parse().ok());
         let request = PublishRequest {
             protocol: "srt",
             room,
             token,
-            query,
+            query: query.clone(),
             peer: self.socket.peer(),
             encoder: "SRT".to_owned(),
         };
         let (room, opened) = entrance.open(request, path).await?;
-        Ok((room, opened.publication().await?, program))
+        let publication = opened.publication().await?;
+        let program = publication.restrictions().program(&query);
+        Ok((room, publication, program))
     }
 
     /// Waits for packets, and passes on all that have arrived.
@@ -101,11 +102,12 @@ impl Connection {
                 self.shared.entrance.metrics.received_bytes.inc_by(bytes.len() as u64);
                 push.demuxer.push(&bytes, &mut push.packets);
             }
-            Some(Err(error)) => {
+            Some(Err(srt::Error::Closed)) => {
                 push.demuxer.finish(&mut push.packets);
-                let is_closed = matches!(error, srt::Error::Closed);
-                end = Some(if is_closed { End::Unpublished } else { End::Disconnected });
+                end = Some(End::Unpublished);
             }
+            // Its last frame may be incomplete.
+            Some(Err(_)) => end = Some(End::Disconnected),
             None => {}
         }
         let now = Instant::now();
