@@ -774,7 +774,8 @@ mod tests {
         }
         let counters = core.segmenter.counters();
         assert!(counters.held_frames > 0, "the absence was not filled");
-        assert_eq!((counters.dropped_unusable, counters.silent_frames), (0, 0));
+        // One silent frame closes the seam.
+        assert_eq!((counters.dropped_unusable, counters.silent_frames), (0, 1));
     }
 
     #[test]

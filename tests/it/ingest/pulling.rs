@@ -154,7 +154,7 @@ async fn failed_pulls_name_their_reason() -> Result<()> {
     for (url, words) in [
         (format!("http://{}/live/c.flv", here.http[0]), "Loop Detected"),
         (format!("rtmp://{}/live/c", here.rtmp), "its own source"),
-        (format!("http://{}/metrics", here.admin), "no FLV"),
+        (format!("http://{}/metrics", here.admin), "not FLV, MPEG-TS or HLS"),
         (format!("http://{}/none.flv", here.admin), "404"),
         (format!("http://{}/a.flv", redirect("/a.flv".to_owned()).await?), "redirects"),
     ] {

@@ -126,7 +126,6 @@ async fn every_picture_of_ffmpeg_arrives() -> Result<()> {
         feed.plays_at(ready.http[0], name).await.context(name)
     }))
     .await?;
-    fails(&ready, "page", &format!("http://{ip}:8000/"), "not FLV, MPEG-TS or HLS").await?;
     node.kill().await
 }
 
