@@ -44,7 +44,7 @@ async fn room_is_pushed_to_other_servers() -> Result<()> {
     ensure!(set(here.admin, "live/a", "dead", &dead).await?.status == 200);
     let own = json!({"url": format!("rtmp://{}/live/own", here.rtmp)});
     ensure!(set(here.admin, "live/a", "own", &own).await?.status == 200);
-    let wrong = set(here.admin, "live/a", "x", &json!({"url": "srt://host/live/x"})).await?;
+    let wrong = set(here.admin, "live/a", "x", &json!({"url": "udp://host/live/x"})).await?;
     ensure!(wrong.status == 422 && wrong.text().contains("rtmp://"), "{}", wrong.text());
     target(here.admin, "live/a", "one", |target| target["state"] == "idle").await?;
 
