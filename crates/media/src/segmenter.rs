@@ -446,6 +446,9 @@ impl Segmenter {
         if matches!(fixed.video, Some(Cadence::Variable { .. })) {
             self.counters.lost_grid += 1;
         }
+        if self.active.as_ref().and_then(|known| known.track(TrackId::Video)) != video.as_ref() {
+            self.timeline.video_mut().forget_seam();
+        }
         let tracks: Vec<_> = video.into_iter().chain(audio).collect();
         if let Some(known) = &self.active {
             // Where neither tracks nor clocks change, players need not know of another publish.

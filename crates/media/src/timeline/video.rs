@@ -133,6 +133,11 @@ impl VideoClock {
         };
     }
 
+    /// The publish has other video than the last one, and may begin a file: its first frames keep their times.
+    pub(crate) fn forget_seam(&mut self) {
+        self.seam = None;
+    }
+
     /// Stamps jumped, and `start` is where they go on: a grid is laid anew through it.
     pub(crate) fn rebase(&mut self, start: u64) {
         self.floor = self.floor.max(start);
