@@ -67,6 +67,8 @@ cat deploy/debian/copyright deploy/NOTICE >"$root/usr/share/doc/tidewater/copyri
 install -D -m 644 /dev/stdin "$root/usr/share/lintian/overrides/tidewater" <<END
 # Backtraces need the symbol table.
 tidewater: unstripped-binary-or-object [usr/bin/tidewater]
+# The RTSP client only recognises this server by its name.
+tidewater: embedded-library liblivemedia [usr/bin/tidewater]
 END
 maintainer='The Tidewater authors <tidewater@example.org>'
 changed=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
