@@ -174,6 +174,8 @@ pub struct Segmenter {
     /// The next segment that starts at a key frame starts after a discontinuity.
     discontinuity_due: bool,
     forced_recently: u32,
+    /// Whether video was missing since the last key frame.
+    has_lost_video: bool,
     /// The open segment may have the rest of a group of pictures that a takeover or a pause has divided.
     is_remainder: bool,
     /// Stream taken over from an earlier home, until a publish begins or goes on.
@@ -219,6 +221,7 @@ impl Segmenter {
             next_msn: first,
             discontinuity_due: false,
             forced_recently: 0,
+            has_lost_video: false,
             is_remainder: false,
             previous: None,
             filler: None,

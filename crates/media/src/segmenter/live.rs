@@ -55,6 +55,9 @@ const PDT_FOLLOWS_TICKS: u64 = 45_000;
 /// Segments ended by key frames after which a forced cut is forgotten.
 const FORGET_FORCED: u32 = 10;
 
+/// Time between two frames, beyond the expected, that counts as an outage: 200 ms.
+const OUTAGE_TICKS: u64 = 18_000;
+
 /// The segmenting clock, in 90 kHz ticks of the room.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
@@ -285,6 +288,12 @@ impl Segmenter {
         let switched = (sample.key && self.switch(place.dts, true)) || returns;
         let time = self.clock.time(place.dts, sample.key && self.starts_anew());
         let boundary = self.boundary(sample.key, switched, time, interval);
+        // An outage lengthens a segment too, and may take a key frame with it.
+        let is_outage = self.video_state.step_ticks(sample.timestamp_ms) > interval + OUTAGE_TICKS;
+        self.has_lost_video = !sample.key && (self.has_lost_video || is_outage || returns);
+        if boundary == Some(Boundary::Forced) && !self.has_lost_video {
+            self.forced_recently = FORGET_FORCED;
+        }
         let resumed = || self.cutter.is_video_said(place.dts).then_some(Boundary::Resumed);
         match boundary.or_else(resumed) {
             Some(boundary) => {
@@ -509,11 +518,7 @@ impl Segmenter {
             boundary == Boundary::Resumed || (!self.cutter.is_open() && self.previous.is_some());
         if self.cutter.is_open() {
             match boundary {
-                Boundary::Forced => {
-                    self.counters.forced_cuts += 1;
-                    self.forced_recently = FORGET_FORCED;
-                }
-                Boundary::Resumed => self.counters.forced_cuts += 1,
+                Boundary::Forced | Boundary::Resumed => self.counters.forced_cuts += 1,
                 Boundary::Key => self.forced_recently = self.forced_recently.saturating_sub(1),
             }
         }

@@ -105,6 +105,11 @@ impl VideoState {
         self.held
     }
 
+    /// Time by the publisher's clock since its last frame; a step back is a very long one.
+    pub(super) fn step_ticks(&self, timestamp_ms: u32) -> u64 {
+        self.last.map_or(0, |last| u64::from(timestamp_ms.wrapping_sub(last.stamp_ms)) * 90)
+    }
+
     /// A frame of the publisher came, shown or not. One that is no key frame goes on after a break: there is
     /// nothing wrong with the camera, it sends seldom.
     fn note_arrival(&mut self, now: Now, key: bool) {

@@ -134,6 +134,20 @@ fn outage_of_both_tracks_keeps_the_lip_sync() {
 
 /// Chromium stalls at a hole of 30 ms.
 #[test]
+fn outage_is_not_blamed_on_the_key_frame_interval() {
+    let source = Source { duration_ms: 24_000, ..Source::default() };
+    for (from_ms, outage_ms) in [(15_900, 300), (15_500, 900), (15_500, 3_000), (14_200, 4_500)] {
+        for keeps_audio in [false, true] {
+            let room = room(&source, |track, ms| {
+                (keeps_audio && track == TrackId::Audio)
+                    || !(from_ms..from_ms + outage_ms).contains(&ms)
+            });
+            assert_eq!(room.segmenter.warnings(), [], "{from_ms} + {outage_ms}, {keeps_audio}");
+        }
+    }
+}
+
+#[test]
 fn next_publisher_continues_the_audio_without_a_hole() {
     for short_ms in (0..120).step_by(10) {
         let source = Source { duration_ms: 4_000, ..Source::default() };
