@@ -8,6 +8,8 @@ use super::{NalCodec, nal_units};
 /// display, light level, transfer characteristics and ambient light.
 const LASTING_SEI_TYPES: [u8; 7] = [6, 45, 47, 137, 144, 147, 148];
 
+/// ISO/IEC 14496-10, D.1.7.
+const UNREGISTERED_USER_DATA: u8 = 5;
 /// ISO/IEC 14496-10, D.1.8.
 const RECOVERY_POINT: usize = 6;
 /// An SEI unit with its length, and a recovery point whose `recovery_frame_cnt` is 0. It overrides an earlier one.
@@ -44,17 +46,26 @@ impl NalCodec {
 
     /// The access unit without the SEI units that belong to one moment.
     pub(crate) fn without_timed_data(self, payload: &Bytes) -> Bytes {
-        let is_timed = |nal: &[u8]| {
-            self.sei(nal)
-                .and_then(<[u8]>::first)
-                .is_some_and(|kind| !LASTING_SEI_TYPES.contains(kind))
+        self.without_sei(payload, |kind| !LASTING_SEI_TYPES.contains(&kind))
+    }
+
+    /// The access unit without the SEI units of unregistered user data, such as an encoder's options.
+    #[must_use]
+    pub fn without_user_data(self, payload: &Bytes) -> Bytes {
+        self.without_sei(payload, |kind| kind == UNREGISTERED_USER_DATA)
+    }
+
+    /// The access unit without the SEI units whose first message is of an unwanted type.
+    fn without_sei(self, payload: &Bytes, is_unwanted: impl Fn(u8) -> bool) -> Bytes {
+        let is_removed = |nal: &[u8]| {
+            self.sei(nal).and_then(<[u8]>::first).is_some_and(|kind| is_unwanted(*kind))
         };
         let units: Result<Vec<_>, _> = nal_units(payload, 4).collect();
-        let Some(units) = units.ok().filter(|units| units.iter().any(|nal| is_timed(nal))) else {
+        let Some(units) = units.ok().filter(|units| units.iter().any(|nal| is_removed(nal))) else {
             return payload.clone();
         };
         let mut out = Vec::with_capacity(payload.len());
-        for nal in units.into_iter().filter(|nal| !is_timed(nal)) {
+        for nal in units.into_iter().filter(|nal| !is_removed(nal)) {
             out.put_u32(nal.len() as u32);
             out.put_slice(nal);
         }
