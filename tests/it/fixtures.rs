@@ -1,5 +1,6 @@
 //! Clusters, viewers and networks that the tests of several subjects share.
 
+pub(crate) mod browser;
 pub(crate) mod crowd;
 pub(crate) mod places;
 pub(crate) mod postgres;

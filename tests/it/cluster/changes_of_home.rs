@@ -1,14 +1,14 @@
 //! Rooms change their home between three distant sites, one of which has a regional relay.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
-use testkit::{eventually, http, tool};
+use testkit::{eventually, http};
 use tokio::time::sleep;
 
+use crate::fixtures::browser::stock_player;
 use crate::fixtures::crowd::{Crowd, room, settle_at};
 use crate::fixtures::sites::{Show, Sites, watch_during};
 
@@ -107,16 +107,6 @@ async fn are_recorded_whole(sites: &Sites, rooms: usize) -> Result<()> {
     Ok(())
 }
 
-/// Plays a room to its end with the default settings of hls.js.
-async fn stock_player(edge: SocketAddr, room: &str) -> Result<()> {
-    let web = concat!(env!("CARGO_MANIFEST_DIR"), "/../web");
-    let url = format!("http://{edge}/{room}.m3u8");
-    let arguments = ["--prefix", web, "run", "--silent", "e2e:stock-hls", "--", &url];
-    let (report, _) = tool::run("npm", &arguments, Duration::from_secs(900)).await?;
-    print!("{report}");
-    Ok(())
-}
-
 fn percentile(pauses: &mut [Duration], percent: usize) -> Duration {
     pauses.sort();
     pauses[(pauses.len() * percent).div_ceil(100) - 1]
@@ -175,7 +165,8 @@ async fn room_that_moves_again_at_once_keeps_its_stream() -> Result<()> {
 #[ignore = "make moves"]
 async fn audit_of_planned_moves() -> Result<()> {
     let sites = Sites::start().await?;
-    let player = stock_player(sites.places[5].at(8080), "live/a");
+    let url = format!("http://{}/live/a.m3u8", sites.places[5].at(8080));
+    let player = stock_player(&url);
     let ([mut moved, mut quiet], ()) = tokio::try_join!(move_rooms(&sites, 64, 15), player)?;
     for (what, pauses) in [("moves", &mut moved), ("times without a move", &mut quiet)] {
         let [median, p99, most] = [50, 99, 100].map(|percent| percentile(pauses, percent));
