@@ -6,6 +6,7 @@
 pub(crate) mod conversion;
 pub(crate) mod normalize;
 pub mod publication;
+mod queue;
 pub(crate) mod replay;
 pub(crate) mod restrictions;
 

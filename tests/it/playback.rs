@@ -14,5 +14,5 @@ mod real_size;
 mod renditions;
 mod smoke;
 mod steering;
-mod transcoding;
+pub(crate) mod transcoding;
 mod withdrawals;

@@ -83,6 +83,7 @@ export const processing = dashboard('processing', 'Recording, transcoding, expor
         queries: {
           '{{instance}} renditions': rate('tidewater_transcode_failures_total'),
           '{{instance}} audio': rate('tidewater_transcode_audio_failures_total'),
+          '{{instance}} video': rate('tidewater_transcode_video_failures_total'),
         },
       },
     ],

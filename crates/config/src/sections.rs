@@ -496,7 +496,7 @@ sections! {
     }
 
     /// Adaptive bitrate (ABR) renditions encoded with ffmpeg: see [transcoding](../publish/transcoding.md). Origins use
-    /// `ladder`, `viewers`, `fallback` and `audio`; nodes with the `transcode` role use the other keys.
+    /// `ladder`, `viewers`, `fallback`, `audio` and `open_gop`; nodes with the `transcode` role use the other keys.
     transcode: Transcode {
         /// ABR ladder. Each rendition is named by the shorter side of its video, with an optional bitrate: `480p`,
         /// `480p@900k`.
@@ -509,6 +509,9 @@ sections! {
         /// Audio codecs that are [converted to AAC](../publish/transcoding.md#audio): `mp3`, `g711`, `opus`, `ac3`,
         /// `eac3`, `flac`.
         audio: List<AudioFormat> = "mp3, g711",
+        /// [Re-encodes](../publish/transcoding.md#open-gops) H.264 with open GOPs or intra refresh while a transcoder is
+        /// up, so that it plays in all browsers. `init` sets `true`.
+        open_gop: bool = "false",
         /// Name or path of ffmpeg 5.1 or later, with x264.
         ffmpeg: String = "ffmpeg",
         /// x264 preset. Slower presets improve quality and use more CPU.
@@ -709,6 +712,7 @@ pub(super) const DEV_DEFAULTS: &[(&str, &str)] = &[
     ("http.listen", "127.0.0.1:8080"),
     ("http.congestion_control", "bbr"),
     ("http.drain_delay", "0s"),
+    ("transcode.open_gop", "true"),
     ("pages.protocol", "auto"),
     ("auth.publish", "open"),
     ("auth.allow_guests", "true"),

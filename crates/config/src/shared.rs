@@ -86,6 +86,7 @@ pub const KEYS: &[Key] = {
         key("transcode.viewers", Settable, origin, |c| c.transcode.viewers.to_string()),
         key("transcode.fallback", Settable, origin, |c| c.transcode.fallback.to_string()),
         key("transcode.audio", Settable, origin, |c| join(c.transcode.audio.iter())),
+        key("transcode.open_gop", Settable, origin, |c| c.transcode.open_gop.to_string()),
         key("record.store", Compared, |c| origin(c) || edge(c), record_store),
         key("record.mode", Binding, records, |c| {
             if c.record.policy().all { "all" } else { "selected" }.to_owned()

@@ -229,7 +229,7 @@ impl std::fmt::Display for Warning {
             Self::Reconnects(count) => {
                 write!(f, "the encoder reconnected ({count}×): check its connection")
             }
-            Self::OpenGop => f.write_str("open GOPs may start with errors; set closed GOPs"),
+            Self::OpenGop => f.write_str("open GOPs may not play: close or transcode them"),
             Self::Interlaced => f.write_str("interlaced video shows combing: deinterlace it"),
             Self::TimestampJump => {
                 f.write_str("timestamps jump: check the encoder's source and clock")

@@ -301,7 +301,7 @@ async fn launch_nodes(
 ) -> anyhow::Result<()> {
     let authority = authority(&config.node.data.join("ca"))?;
     let mut origin = plan(config, "o1", &[Role::Control, Role::Origin], &authority)?;
-    if ["transcode.ladder", "transcode.viewers", "transcode.audio"]
+    if ["transcode.ladder", "transcode.viewers", "transcode.audio", "transcode.open_gop"]
         .iter()
         .any(|key| config.is_set(key))
     {

@@ -1,9 +1,12 @@
 //! Replaces the audio of a push with AAC from a transcoder, before the room's home sees it.
 //!
 //! In: the packets of a push. Out: the same, with AAC for the codecs of `transcode.audio`. The home takes an ordinary
-//! push, so its failover, recordings and renditions need nothing further. Video is never held up.
+//! push, so its failover, recordings and renditions need nothing further. Video never waits for it.
 //!
-//! The Opus of a WebRTC publisher is always converted, and also passed on, for viewers over WebRTC.
+//! The Opus of a WebRTC publisher is always converted, and also passed on, for viewers over WebRTC. [`video`] converts
+//! H.264 without IDR pictures.
+
+mod video;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +26,7 @@ use tracing::{Instrument as _, info, info_span, warn};
 use transcode::{AudioJob, Worker};
 use wire::{Links, NodeId, Peer, RoomId};
 
+use super::queue::Queue;
 use super::{Arrival, Event, Ingest};
 use crate::transcoders::{self, Failure};
 
@@ -35,7 +39,7 @@ const MAX_PACKET_BYTES: usize = 64 << 10;
 /// Longest pause between attempts. A job that has run for as long is replaced at once.
 pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(8);
 
-/// The means of an origin to have audio converted.
+/// The means of an origin to have audio and video converted.
 #[derive(Debug)]
 pub(crate) struct Converters {
     settings: crate::LiveSettings,
@@ -44,6 +48,7 @@ pub(crate) struct Converters {
     /// This node's own worker for WebRTC.
     own: Option<Arc<Worker>>,
     pub(crate) failures: IntCounter,
+    video_failures: IntCounter,
 }
 
 impl Converters {
@@ -56,12 +61,15 @@ impl Converters {
     ) -> prometheus::Result<Arc<Self>> {
         let help = "Failed or interrupted audio conversions for this node's publishers.";
         let failures = registry.counter("tidewater_transcode_audio_failures_total", help)?;
-        Ok(Arc::new(Self { settings, client, links, own, failures }))
+        let help = "Failed or interrupted video conversions for this node's publishers.";
+        let video_failures = registry.counter("tidewater_transcode_video_failures_total", help)?;
+        Ok(Arc::new(Self { settings, client, links, own, failures, video_failures }))
     }
 
     pub(crate) fn for_push(self: &Arc<Self>, room: &RoomId) -> Conversion {
         let (converters, room) = (Arc::clone(self), room.clone());
-        Conversion { converters, room, is_webrtc: false, codec: None, running: None }
+        let detector = Some(Box::default());
+        Conversion { converters, room, is_webrtc: false, codec: None, running: None, detector }
     }
 
     /// Whether audio can be converted for WebRTC now.
@@ -71,6 +79,10 @@ impl Converters {
             Some(own) => own.converts_audio().await,
             None => false,
         }
+    }
+
+    fn converts_video(&self) -> bool {
+        self.settings.borrow().transcode.open_gop && self.has_transcoder()
     }
 
     fn has_transcoder(&self) -> bool {
@@ -106,6 +118,8 @@ pub(crate) struct Conversion {
     /// The codec of the push's audio.
     codec: Option<Codec>,
     running: Option<Running>,
+    /// Until the conversion of the video starts.
+    detector: Option<Box<video::Detector>>,
 }
 
 #[derive(Debug)]
@@ -148,6 +162,18 @@ impl Conversion {
             let _ = running.input.try_send(packet.clone());
         }
         true
+    }
+
+    /// Diverts `queue` through a conversion of the video, if `packet` needs that.
+    pub(super) fn watch_video(&mut self, packet: &Packet, queue: &mut Queue) {
+        let Some(track) = self.detector.as_mut().and_then(|it| it.inspect(packet)) else { return };
+        if self.converters.converts_video() {
+            let (converters, room) = (Arc::clone(&self.converters), self.room.clone());
+            let task = video::Task::new(converters, room, track, queue.divert());
+            // It ends after the push, with the pictures that are still at the transcoder.
+            tokio::spawn(task.run().instrument(info_span!("convert_video", room = %self.room)));
+            self.detector = None;
+        }
     }
 
     /// The next packet that is ready.

@@ -7,7 +7,7 @@ use media::packet::{Packet, Unusable};
 use media::track::TrackId;
 use tokio::time::Instant;
 
-use super::IngestMessage;
+use super::queue::IngestMessage;
 
 /// Seconds at the limit that a new push may send at once.
 const FIRST_CREDIT_S: f64 = 4.0;

@@ -39,7 +39,7 @@ async fn listed(edge: SocketAddr, is_listed: bool) -> Result<()> {
 }
 
 /// The id of the newest ffmpeg process of a node.
-pub(super) fn ffmpeg_of(node: &Tidewater) -> Option<String> {
+pub(crate) fn ffmpeg_of(node: &Tidewater) -> Option<String> {
     let line = node.log().lines().into_iter().rfind(|line| line.contains("ffmpeg started"))?;
     let after = line.split_once("pid")?.1;
     after.split(|c: char| !c.is_ascii_digit()).find(|part| !part.is_empty()).map(str::to_owned)

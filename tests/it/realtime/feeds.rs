@@ -1,5 +1,6 @@
 //! Feeds that are already running when they connect: viewers get the pictures that ffmpeg decodes from the same bytes.
 
+mod conversion;
 pub(super) mod transport_stream;
 
 use std::collections::BTreeSet;

@@ -283,6 +283,8 @@ impl Video {
         if !is_repeated || self.config.is_none() {
             self.config = Some(config);
             self.next = None;
+            // Another encoder may have no IDR pictures.
+            self.key_frames = KeyFrames::default();
         }
         self.tell(out);
         earlier
