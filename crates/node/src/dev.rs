@@ -301,10 +301,9 @@ async fn launch_nodes(
 ) -> anyhow::Result<()> {
     let authority = authority(&config.node.data.join("ca"))?;
     let mut origin = plan(config, "o1", &[Role::Control, Role::Origin], &authority)?;
-    if ["transcode.ladder", "transcode.viewers", "transcode.audio", "transcode.open_gop"]
-        .iter()
-        .any(|key| config.is_set(key))
-    {
+    let keys = ["transcode.ladder", "transcode.viewers", "transcode.audio"];
+    let converts_video = config.transcode.open_gop && config.is_set("transcode.open_gop");
+    if converts_video || keys.iter().any(|key| config.is_set(key)) {
         origin.roles.insert(Role::Transcode);
     }
     if matches!(config.record.store, RecordStore::Folder(Some(_)) | RecordStore::S3 { .. })

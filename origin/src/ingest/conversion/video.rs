@@ -9,12 +9,14 @@
 mod order;
 mod source;
 
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use media::codec::Codec;
 use media::frame::Frame;
-use media::packet::{Packet, Timing};
+use media::packet::{Hints, Packet, Timing};
 use media::track::{Params, Track};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
@@ -37,6 +39,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(300);
 
 /// Time after which a job that fails is replaced without a pause.
 const PROVEN: Duration = Duration::from_secs(10);
+
+/// Declared for audio, whose bitrate is not known here.
+const AUDIO_KBPS: f64 = 192.0;
 
 /// Longest wait for the room. The connection has a shorter limit, and ends the push.
 const ROOM_PATIENCE: Duration = Duration::from_secs(60);
@@ -77,55 +82,68 @@ impl Task {
     }
 
     pub(super) async fn run(mut self) {
-        let (mut pause, mut patience) = (Duration::ZERO, OPEN_PATIENCE);
-        loop {
+        let mut pause = Duration::ZERO;
+        let mut wait = self.pass_until_wanted().await;
+        while wait.is_ok() {
+            let patience = if pause.is_zero() { OPEN_PATIENCE } else { Duration::ZERO };
             let mut started = None;
             let failure = match self.attempt(patience, &mut started).await {
-                Ok(()) => continue,
                 Err(Stop::Ended) => return,
                 Err(Stop::Failed(failure)) => failure,
+                Ok(()) => {
+                    pause = Duration::ZERO;
+                    wait = self.pass_until_wanted().await;
+                    continue;
+                }
             };
             self.transcoders.converters.video_failures.inc();
-            pause = match started.is_some_and(|at| at.elapsed() >= PROVEN) {
-                true => Duration::ZERO,
-                false => (pause * 2).clamp(MIN_PAUSE, MAX_PAUSE),
-            };
-            patience = if pause.is_zero() { OPEN_PATIENCE } else { Duration::ZERO };
+            pause = next_pause(pause, started.map(|at| at.elapsed()), &failure);
             warn!(reason = %failure, retry_s = pause.as_secs(), "video conversion failed");
-            let client = self.transcoders.converters.client.clone();
-            if self.pass_until(transcoders::back_off(&client, pause)).await.is_err() {
-                return;
+            // Without a pause, the next job opens during the rest of this GOP.
+            if !pause.is_zero() {
+                let client = self.transcoders.converters.client.clone();
+                let paused =
+                    self.pass_until(transcoders::back_off(&client, pause), |_| false).await;
+                wait = if paused.is_ok() { self.pass_until_wanted().await } else { return };
             }
         }
     }
 
-    /// Runs one job, from the next key frame that needs it. The push waits for at most `patience`.
+    /// Runs one job from the next key frame, at which the push waits for at most `patience`.
     async fn attempt(
         &mut self,
         patience: Duration,
         started: &mut Option<Instant>,
     ) -> Result<(), Stop> {
-        let track = self.pass_until_wanted().await?;
-        let transcoders = self.transcoders.clone();
-        let mut opening = pin!(transcoders.open(track, self.source.frame_rate_milli().await));
-        let opened = match timeout(patience, &mut opening).await {
-            Ok(opened) => opened,
-            Err(_) => self.pass_until(opening).await?,
-        };
-        let (node, encoder) = opened.map_err(Stop::Failed)?;
+        let (transcoders, track) = (self.transcoders.clone(), self.source.track().clone());
+        let kbps = transcoders.kbps(&track);
+        let mut opening = pin!(transcoders.open(track, kbps, self.source.frame_rate_milli().await));
+        let mut opened = self.pass_until(&mut opening, Item::is_key).await?;
+        if opened.is_none() {
+            opened = timeout(patience, &mut opening).await.ok();
+        }
+        if opened.is_none() {
+            opened = self.pass_until(opening, |_| false).await?;
+        }
+        let (node, encoder) = opened.ok_or(Stop::Ended)?.map_err(Stop::Failed)?;
         self.transcoders.last = Some(node.clone());
-        if self.pass_until_wanted().await? != *encoder.source() {
+        self.pass_until(pending::<()>(), Item::is_key).await?;
+        if !self.source.peek().is_some_and(|key| key.suits(encoder.source())) {
             return Ok(());
         }
         info!(transcoder = %node, "video conversion started");
         (*started, self.is_passing) = (Some(Instant::now()), false);
+        // The bitrate that the publisher has declared no longer applies.
+        let (video_kbps, audio_kbps) = (Some(kbps.into()), Some(AUDIO_KBPS));
+        self.deliver(Packet::Hints(Hints { video_kbps, audio_kbps, ..Hints::default() }).into())
+            .await?;
         let mut order = Order::new(encoder.frame_ticks());
         let result = self.convert(&node, encoder, &mut order).await;
         self.deliver_all(order.into_rest()).await?;
         result
     }
 
-    /// Feeds `encoder` until the source changes its track, has IDR pictures, or ends.
+    /// Feeds `encoder` until the source ends, or until a key frame that it should not get.
     async fn convert(
         &mut self,
         node: &NodeId,
@@ -135,24 +153,18 @@ impl Task {
         let failed = |error| Stop::Failed(Failure::Job(node.clone(), error));
         let client = self.transcoders.converters.client.clone();
         let mut left = pin!(transcoders::left(&client, node));
-        let mut has_input = true;
+        let (mut has_input, mut has_left) = (true, false);
         loop {
             tokio::select! {
                 biased;
                 output = encoder.next() => match output.map_err(failed)? {
-                    Some(Encoded::Track(track)) => self.deliver(config(&track)).await?,
-                    Some(Encoded::Picture(picture)) => {
-                        let Frame { dts, cts, key, payload: data, .. } = picture;
-                        let (earlier, timestamp_ms) = order.returned(dts);
-                        self.deliver_all(earlier).await?;
-                        let (codec, timing) = (encoder.source().codec, Timing::from_ms(timestamp_ms, cts / 90));
-                        self.deliver(Packet::Frame { track: 0, codec, timing, key, data }.into()).await?;
-                    }
+                    Some(output) => self.deliver_encoded(output, order).await?,
                     None => return Ok(()),
                 },
-                () = &mut left => return Err(Stop::Failed(Failure::Left(node.clone()))),
+                // A transcoder that drains still finishes its GOP.
+                () = &mut left, if !has_left && order.has_started() => has_left = true,
                 () = self.source.ready(), if has_input => {
-                    has_input = self.feed(&mut encoder, order).await.map_err(failed)?;
+                    has_input = self.feed(&mut encoder, order, has_left).await.map_err(failed)?;
                 }
             }
             self.deliver_all(order.due(Instant::now())).await?;
@@ -164,13 +176,10 @@ impl Task {
         &mut self,
         encoder: &mut Encoder,
         order: &mut Order,
+        is_last_gop: bool,
     ) -> Result<bool, transcode::Error> {
-        let continues = |item: &Item| match item {
-            Item::Frame { sample, track, needs_conversion } if sample.key => {
-                *needs_conversion && track == encoder.source()
-            }
-            _ => true,
-        };
+        let continues =
+            |item: &Item| !item.is_key() || (!is_last_gop && item.suits(encoder.source()));
         match self.source.take_if(continues) {
             Some(Item::Frame { sample, .. }) => {
                 if let Some(frame) = order.frame(sample) {
@@ -186,28 +195,44 @@ impl Task {
         Ok(true)
     }
 
-    /// Passes the source on until its next item is a key frame that should be converted. Returns the track of that.
-    async fn pass_until_wanted(&mut self) -> Result<Track, Stop> {
-        loop {
-            self.source.ready().await;
-            if let Some(Item::Frame { track, needs_conversion: true, .. }) = self.source.peek()
-                && self.transcoders.converters.converts_video()
-            {
-                return Ok(track.clone());
-            }
-            self.pass().await?;
-        }
+    async fn deliver_encoded(&mut self, output: Encoded, order: &mut Order) -> Result<(), Stop> {
+        let Frame { dts, cts, key, payload: data, .. } = match output {
+            Encoded::Track(track) => return self.deliver(config(&track)).await,
+            Encoded::Picture(picture) => picture,
+        };
+        let (earlier, timestamp_ms) = order.returned(dts);
+        self.deliver_all(earlier).await?;
+        let (codec, timing) = (Codec::Avc, Timing::from_ms(timestamp_ms, cts / 90));
+        self.deliver(Packet::Frame { track: 0, codec, timing, key, data }.into()).await
     }
 
-    /// Passes the source on until `end` resolves.
-    async fn pass_until<T>(&mut self, end: impl Future<Output = T>) -> Result<T, Stop> {
+    /// Passes the source on until its next item is a key frame that should be converted.
+    async fn pass_until_wanted(&mut self) -> Result<(), Stop> {
+        let converters = Arc::clone(&self.transcoders.converters);
+        let is_wanted = |item: &Item| {
+            matches!(item, Item::Frame { needs_conversion: true, .. })
+                && converters.converts_video()
+        };
+        self.pass_until(pending::<()>(), is_wanted).await.map(drop)
+    }
+
+    /// Passes the source on until `end` resolves, or, with no result, up to the item at which it `stops`.
+    async fn pass_until<T>(
+        &mut self,
+        end: impl Future<Output = T>,
+        stops: impl Fn(&Item) -> bool,
+    ) -> Result<Option<T>, Stop> {
         let mut end = pin!(end);
         loop {
             tokio::select! {
                 biased;
-                result = &mut end => return Ok(result),
-                () = self.source.ready() => self.pass().await?,
+                result = &mut end => return Ok(Some(result)),
+                () = self.source.ready() => {}
             }
+            if self.source.peek().is_some_and(&stops) {
+                return Ok(None);
+            }
+            self.pass().await?;
         }
     }
 
@@ -244,31 +269,65 @@ fn config(track: &Track) -> IngestMessage {
     Packet::Config { track: 0, codec: track.codec, data: track.config.clone() }.into()
 }
 
+/// The pause after a failure of a job that has run for `ran`. A transcoder that is a little too slow fails only late.
+fn next_pause(last: Duration, ran: Option<Duration>, failure: &Failure) -> Duration {
+    let is_slow = matches!(failure, Failure::Job(_, transcode::Error::Behind));
+    match ran.is_some_and(|ran| ran >= if is_slow { MAX_PAUSE } else { PROVEN }) {
+        true => Duration::ZERO,
+        false if is_slow => (last * 4).clamp(MAX_PAUSE / 10, MAX_PAUSE),
+        false => (last * 2).clamp(MIN_PAUSE, MAX_PAUSE),
+    }
+}
+
+/// Width and height, which the encoder needs even.
+fn size(track: &Track) -> (u16, u16) {
+    match track.params {
+        Params::Video { width, height } => (width & !1, height & !1),
+        Params::Audio { .. } => (0, 0),
+    }
+}
+
 impl Transcoders {
-    /// Opens a job at the source's size, with the bitrate limit that the ladder has or would have for it.
+    /// The bitrate limit that the ladder has, or would have, for the size of `track`.
+    fn kbps(&self, track: &Track) -> u32 {
+        let ((width, height), settings) = (size(track), self.converters.settings.borrow());
+        let lines = width.min(height);
+        let rung = settings.transcode.ladder.iter().find(|rung| rung.lines == lines);
+        rung.map_or_else(|| Rung::new(lines.max(240)).kbps, |rung| rung.kbps)
+    }
+
     async fn open(
         &self,
         track: Track,
+        kbps: u32,
         frame_rate_milli: u32,
     ) -> Result<(NodeId, Encoder), Failure> {
-        let (width, height) = match track.params {
-            Params::Video { width, height } => (width & !1, height & !1),
-            Params::Audio { .. } => (0, 0),
-        };
-        let lines = width.min(height);
-        let ladder = self.converters.settings.borrow().transcode.ladder.to_vec();
-        let rung = ladder.into_iter().find(|rung| rung.lines == lines);
-        let kbps = rung.map_or_else(|| Rung::new(lines.max(240)).kbps, |rung| rung.kbps);
-        let job = &wire::transcode::Job {
-            room: self.room.clone(),
-            width,
-            height,
-            kbps,
-            frame_rate_milli,
-        };
-        let track = &track;
+        let ((width, height), room, track) = (size(&track), self.room.clone(), &track);
+        let job = &wire::transcode::Job { room, width, height, kbps, frame_rate_milli };
         let open =
             |peer: Arc<Peer>| async move { Encoder::open(&peer, job, track.clone(), 0).await };
         self.converters.offer(&self.room, false, self.last.as_ref(), open).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use transcode::Error;
+
+    use super::*;
+
+    #[test]
+    fn slow_transcoder_is_tried_ever_less_often_and_a_crashed_one_is_replaced_at_once() {
+        let pauses = |ran_s, error: fn() -> Error| {
+            let failure = Failure::Job(NodeId::new("t1").unwrap(), error());
+            let mut pause = Duration::ZERO;
+            [(); 4].map(|()| {
+                pause = next_pause(pause, Some(Duration::from_secs(ran_s)), &failure);
+                pause.as_secs()
+            })
+        };
+        assert_eq!(pauses(33, || Error::Behind), [30, 120, 300, 300]);
+        assert_eq!(pauses(33, || Error::Transcoder("killed".into())), [0; 4]);
+        assert_eq!(pauses(1, || Error::Transcoder("killed".into())), [4, 8, 16, 32]);
     }
 }

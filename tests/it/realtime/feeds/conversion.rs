@@ -120,5 +120,15 @@ async fn conversion_starts_after_an_idr_picture_and_survives_its_process() -> Re
     let after = viewer.watch(|seen| seen.keys >= before.keys + 8).await?;
     ensure!(!after.ended && after.largest_gap_ms <= 1_300, "{after:?}");
     ensure!(!node.log().has(&["ffmpeg started", "live/closed"]));
+
+    // This process has run for long enough to be replaced within its GOP.
+    let keys = after.keys;
+    viewer.watch(|seen| seen.keys >= keys + 11).await?;
+    let second = ffmpeg_of(&node).context("a process")?;
+    tool::run("kill", &["-KILL", &second], PATIENCE).await?;
+    node.log().says(&["video conversion failed", "\"retry_s\":0"]).await?;
+    let last = viewer.watch(|seen| seen.keys >= keys + 15).await?.clone();
+    ensure!(ffmpeg_of(&node) != Some(second));
+    ensure!(!last.ended && last.largest_gap_ms <= 1_300, "{last:?}");
     node.kill().await
 }

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use crate::ingest::queue::{IngestMessage, QUEUE_MESSAGES, Queued};
 
-/// Longest wait of a message, so that audio continues when video does not.
-const MAX_WAIT: Duration = Duration::from_secs(1);
+/// Longest wait of a message, so that audio continues when video does not, and the encoder does not seem stalled.
+const MAX_WAIT: Duration = Duration::from_millis(500);
 
 /// Longest step of the source's clock that is no jump.
 const MAX_STEP_MS: u32 = 10_000;
@@ -53,6 +53,10 @@ impl Order {
         }
         self.frames.push_back((dts, timestamp_ms));
         Some(Frame { track, dts, cts, key, payload })
+    }
+
+    pub(super) fn has_started(&self) -> bool {
+        self.last.is_some()
     }
 
     pub(super) fn other(&mut self, now: Instant, queued: Queued) {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use media::codec::nal::{AccessUnit, NalCodec};
 use media::codec::{Codec, avc};
 use media::manifest::RENDER_VERSION;
 use media::packet::Packet;
@@ -39,11 +40,17 @@ pub(crate) struct Detector {
 impl Detector {
     /// The video track, if `packet` is such a key frame.
     pub(crate) fn inspect(&mut self, packet: &Packet) -> Option<&Track> {
-        let (Packet::Config { track: 0, codec: Codec::Avc, .. }
-        | Packet::Frame { track: 0, codec: Codec::Avc, key: true, .. }) = packet
-        else {
-            return None;
+        let is_relevant = match packet {
+            Packet::Config { track: 0, codec: Codec::Avc, .. } => true,
+            // RTSP and some encoders flag only IDR pictures.
+            Packet::Frame { track: 0, codec: Codec::Avc, key, data, .. } => {
+                *key || AccessUnit::inspect(NalCodec::Avc, data).is_ok_and(AccessUnit::can_start)
+            }
+            _ => false,
         };
+        if !is_relevant {
+            return None;
+        }
         let (mut events, mut key) = (Vec::new(), None);
         // The reader would hold the frame for further slices.
         for packet in [packet.clone(), END_OF_VIDEO] {
@@ -65,6 +72,17 @@ pub(super) enum Item {
     Frame { sample: Sample, track: Track, needs_conversion: bool },
     /// Anything but the main video.
     Other(Queued),
+}
+
+impl Item {
+    pub(super) fn is_key(&self) -> bool {
+        matches!(self, Self::Frame { sample, .. } if sample.key)
+    }
+
+    /// Whether it is a key frame for a job that began with `source`. Its parameter sets may differ: they are in band.
+    pub(super) fn suits(&self, source: &Track) -> bool {
+        matches!(self, Self::Frame { track, needs_conversion: true, .. } if track.params == source.params)
+    }
 }
 
 pub(super) struct Source {
@@ -96,6 +114,14 @@ impl Source {
     pub(super) async fn ready(&mut self) {
         while self.items.is_empty() && !self.has_ended {
             self.read().await;
+        }
+    }
+
+    /// The track of the next item if that is a frame, or else of the latest frame.
+    pub(super) fn track(&self) -> &Track {
+        match self.peek() {
+            Some(Item::Frame { track, .. }) => track,
+            _ => &self.track,
         }
     }
 
@@ -162,5 +188,36 @@ impl Source {
                 Event::VideoExpected(_) | Event::Ignored(_) => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use media::packet::Timing;
+
+    use super::*;
+
+    /// SPS and PPS of a 16×16 frame by x264.
+    const SETS: &[u8] = b"\0\0\0\x17\x67\x64\x00\x0a\xac\xd9\x5e\xc0\x44\x00\x00\x03\x00\x04\x00\x00\x03\x00\xc8\x3c\x48\x96\x58\
+        \0\0\0\x06\x68\xeb\xe3\xcb\x22\xc0";
+    const RECOVERY_POINT: &[u8] = b"\0\0\0\x05\x06\x06\x01\xc4\x80";
+    const IDR: &[u8] = b"\0\0\0\x03\x65\x88\x84";
+    const SLICE: &[u8] = b"\0\0\0\x03\x41\x88\x84";
+
+    fn detected<const N: usize>(slices: [&[u8]; N]) -> [bool; N] {
+        let (mut detector, mut ms) = (Detector::default(), 0);
+        slices.map(|slice| {
+            ms += 2_000;
+            let (timing, data) =
+                (Timing::from_ms(ms, 0), [SETS, RECOVERY_POINT, slice].concat().into());
+            let packet = Packet::Frame { track: 0, codec: Codec::Avc, timing, key: false, data };
+            detector.inspect(&packet).is_some()
+        })
+    }
+
+    #[test]
+    fn recovery_points_are_found_without_a_flag_unless_idr_pictures_are_regular() {
+        assert_eq!(detected([IDR, SLICE]), [false, true]);
+        assert_eq!(detected([IDR, IDR, SLICE]), [false; 3]);
     }
 }
