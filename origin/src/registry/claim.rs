@@ -19,6 +19,10 @@ use base::{Backoff, Refusal};
 /// Time for which a push is held while placement is settling.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The same at a node that has been without a leader for longer than that. It is probably cut off, and the encoder
+/// should try another origin.
+const ISOLATED_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The first pause between two tries to place a room; doubles, each drawn from half to all.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
@@ -51,7 +55,9 @@ impl Registry {
         ingest: Option<&NodeId>,
         spent: Epoch,
     ) -> Result<Grant, Refusal> {
-        let give_up = Instant::now() + PLACEMENT_TIMEOUT;
+        let is_isolated = !self.sees_leader() && self.client.state_age() > PLACEMENT_TIMEOUT;
+        let limit = if is_isolated { ISOLATED_TIMEOUT } else { PLACEMENT_TIMEOUT };
+        let give_up = Instant::now() + limit;
         let mut backoff = Backoff::new(FIRST_PAUSE, PLACEMENT_TIMEOUT);
         loop {
             let pause = backoff.next_pause();
@@ -65,11 +71,11 @@ impl Registry {
                 }
                 Ok(Err(error)) => {
                     warn!(%room, %error, "room cannot be placed");
-                    return Err(unplaced(room));
+                    return Err(unplaced(room, is_isolated));
                 }
                 Err(_) => {
                     warn!(%room, "control plane timed out");
-                    return Err(unplaced(room));
+                    return Err(unplaced(room, is_isolated));
                 }
             }
         }
@@ -116,6 +122,7 @@ impl Registry {
     }
 }
 
-fn unplaced(room: &RoomId) -> Refusal {
-    Refusal::unavailable(format!("{room} cannot be placed now; try again in a moment"))
+fn unplaced(room: &RoomId, is_isolated: bool) -> Refusal {
+    let advice = if is_isolated { "try another origin, or later" } else { "try again in a moment" };
+    Refusal::unavailable(format!("{room} cannot be placed now; {advice}"))
 }

@@ -42,6 +42,12 @@ async fn edge_without_leader_is_ready() -> Result<()> {
     ensure!(code == Some(0) && table.contains("no majority responds"), "{table}{error}");
     let row = table.lines().find(|line| line.starts_with("o2")).unwrap_or_default();
     ensure!(row.contains(" ? ") && !row.contains(" up "), "{table}");
+    says(e1, 8081, 200, "stale state").await?;
+    eventually("a new push is sent to another origin", async || {
+        let refused = Publisher::connect(o1.at(1935), "live", "new").await.err()?;
+        refused.to_string().contains("try another origin").then_some(())
+    })
+    .await?;
 
     one.kill().await?;
     pushing.abort();
