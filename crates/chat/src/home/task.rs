@@ -160,12 +160,16 @@ impl Task {
         }
     }
 
-    pub(super) async fn run(mut self) {
+    async fn start(&mut self) {
         self.room.hold(true).await;
         if self.core.knows_state() {
             self.recover_gifts();
         }
         self.load().await;
+    }
+
+    pub(super) async fn run(mut self) {
+        self.start().await;
         let mut changes = self.room.stream_changes();
         self.follow_stream();
         let mut poll = interval(POLL_EVERY);
@@ -540,11 +544,25 @@ impl Task {
             None => self.shared.host.open(&self.id, true).await,
         };
         match placement {
+            // Another home may have ordered the room meanwhile, so it is recovered as after any move.
+            Placement::Here(room) if room.has_moved() => {
+                self.out.push(Output::All(FromHome::Busy));
+                self.execute();
+                let inbox = std::mem::replace(&mut self.inbox, mpsc::channel(1).1);
+                *self = Self::new(&self.shared, room, inbox);
+                self.start().await;
+                self.follow_stream();
+                true
+            }
             Placement::Here(room) => {
                 info!(room = %self.id, epoch = %room.epoch(), "chat continues under a new epoch");
                 room.hold(true).await;
                 self.core.continue_under(room.epoch(), &mut self.out);
                 self.room = room;
+                // A whole broadcast may have passed at another home while this node was cut off.
+                if self.core.await_records() {
+                    self.read_records();
+                }
                 self.follow_stream();
                 true
             }

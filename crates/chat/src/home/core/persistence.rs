@@ -99,6 +99,11 @@ impl Core {
         !self.persistence.unsaved.is_empty() && !self.persistence.is_unsupported
     }
 
+    /// Holds writes back until the records are loaded again. Returns false if they are awaited already.
+    pub(crate) fn await_records(&mut self) -> bool {
+        std::mem::take(&mut self.persistence.is_loaded)
+    }
+
     /// Takes the room's records. Changes that were made before they came stay.
     pub(crate) fn load(&mut self, now: Now, entries: Vec<Entry>, out: &mut Vec<Output>) {
         let (before, sanctions_before) = (self.room_state(), std::mem::take(&mut self.sanctions));
@@ -238,6 +243,8 @@ impl Core {
 
     /// Takes the result of a write.
     pub(crate) fn written(&mut self, now: Now, written: Written, out: &mut Vec<Output>) {
+        // The records that are being read may lack this write, so the change stays unsaved.
+        let written = if self.persistence.is_loaded { written } else { Written::Unavailable };
         // A removal that was marked during the write needs no space, and its tombstone is only a safeguard.
         let needs_space =
             |name: &Name| *name != Name::LastRemoval && self.entry(now, name).is_some();

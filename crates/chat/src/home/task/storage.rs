@@ -49,7 +49,7 @@ impl Task {
         self.core.restart_recovery(now(self.started));
     }
 
-    fn read_records(&mut self) {
+    pub(super) fn read_records(&mut self) {
         let (client, room, epoch) =
             (self.shared.cluster.clone(), self.id.clone(), self.room.epoch());
         self.commits.spawn(async move {

@@ -50,6 +50,22 @@ fn next_home(records: &Records, of_edges: &RoomState, records_first: bool) -> Co
 }
 
 #[test]
+fn records_that_are_read_again_join_a_write_in_flight() {
+    let (mut other, mut records) = (core(Rules::default()), Records::new());
+    act(&mut other, &mut records, ModerationAction::Sanction(ban("a")));
+    let (mut home, mut out) = (core(Rules::default()), Vec::new());
+    home.handle(at(0), 1, request(ModerationAction::Sanction(ban("b"))), &mut out);
+    assert!(home.await_records() && !home.await_records());
+    let read = records.values().cloned().collect();
+    store(&mut home, 0, &mut out, &mut records);
+    home.load(at(0), read, &mut out);
+    assert_eq!(home.room_state().sanctions, [ban("a"), ban("b")]);
+    home.poll(at(1_000), &mut out);
+    store(&mut home, 1_000, &mut out, &mut records);
+    assert_eq!(verdicts(&out), [&Verdict::Done]);
+}
+
+#[test]
 fn stale_edges_do_not_undo_a_pardon() {
     let (mut old, mut records) = (core(Rules::default()), Records::new());
     act(&mut old, &mut records, ModerationAction::Sanction(ban("a")));
