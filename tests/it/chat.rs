@@ -13,4 +13,4 @@ pub(crate) mod protections;
 mod reconnects;
 mod room_state;
 mod rooms;
-mod sanctions;
+pub(crate) mod sanctions;

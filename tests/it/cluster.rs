@@ -13,6 +13,7 @@ mod links;
 mod moves;
 mod operations;
 mod overload;
+mod partitions;
 pub(crate) mod quorum;
 mod readiness;
 pub(crate) mod regional_relays;

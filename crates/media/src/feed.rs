@@ -13,6 +13,7 @@
 //! The lock is held for short synchronous sections only; no reader holds it while rendering.
 
 mod cursor;
+mod divergence;
 mod listing;
 mod packing;
 mod part;
@@ -85,6 +86,14 @@ pub enum Error {
     /// A segment is larger than any real one.
     #[error("segment {0} has too many frames")]
     SegmentTooLong(Msn),
+    /// A later home continues an older stream, and would take too long to reach the published numbers.
+    #[error("the home is at segment {theirs}, but {ours} is published")]
+    FarBehind {
+        /// The home's newest segment.
+        theirs: Msn,
+        /// The newest published one.
+        ours: Msn,
+    },
 }
 
 /// The answer to a look-up by name.
@@ -169,6 +178,8 @@ struct State {
     /// After a take-over by a home that knew less than is published here: whether the published manifest waits for
     /// the new one to reach as far.
     is_ahead: bool,
+    /// Whether the pending batches replace the published manifest instead of continuing it.
+    has_diverged: bool,
     listing: Option<Listing>,
     log: VecDeque<Arc<[Entry]>>,
     /// Sequence number of the first batch in `log`.
@@ -213,6 +224,7 @@ impl Feed {
             published: manifest.clone(),
             pending: VecDeque::new(),
             is_ahead: false,
+            has_diverged: false,
             listing: None,
             log: VecDeque::new(),
             log_start: 0,
@@ -248,6 +260,11 @@ impl Feed {
     /// one stay applied; the caller gives the stream up.
     pub fn apply(&self, batch: Vec<Entry>) -> Result<(), Error> {
         let mut state = self.shared.state.write();
+        if state.replace_if_diverged(&batch)? {
+            self.publish(state, false, false);
+            self.shared.entries.send_replace(());
+            return Ok(());
+        }
         let mut changes = Vec::with_capacity(batch.len());
         let mut result = Ok(());
         let mut voided = false;
@@ -473,6 +490,16 @@ impl Feed {
         self.shared.state.read().announced.clone()
     }
 
+    /// The manifest that a new home can continue: the published one, or that of a later home while it is held back
+    /// behind what an earlier one has published.
+    #[must_use]
+    pub fn continuable(&self) -> Manifest {
+        let state = self.shared.state.read();
+        let ready = Some(state.ready()).filter(|ready| *ready > 0);
+        let later = ready.and_then(|ready| state.preview(ready)).filter(Manifest::is_playable);
+        later.unwrap_or_else(|| state.published.clone())
+    }
+
     /// The oldest segment that lacks bytes and was not skipped, or the newest one, and how many of its frames are here:
     /// where a new link should go on. None while no segment was opened.
     #[must_use]
@@ -586,18 +613,32 @@ impl State {
         })
     }
 
+    /// Number of leading batches whose bytes are all here.
+    fn ready(&self) -> usize {
+        self.pending.iter().take_while(|p| self.is_ready(p)).count()
+    }
+
+    /// The manifest to which the pending batches apply.
+    fn base(&self) -> Manifest {
+        if self.has_diverged {
+            Manifest::new(self.published.header().clone())
+        } else {
+            self.published.clone()
+        }
+    }
+
+    /// The manifest once the first `count` batches are published.
+    fn preview(&self, count: usize) -> Option<Manifest> {
+        let mut then = self.base();
+        let mut entries = self.pending.iter().take(count).flat_map(|p| p.batch.iter());
+        entries.all(|entry| then.apply(entry).is_ok()).then_some(then)
+    }
+
     /// Whether publishing the first `count` batches brings back as much as was published before.
     fn catches_up(&self, count: usize) -> bool {
-        if !self.is_ahead {
-            return true;
-        }
-        let mut then = self.published.clone();
-        for entry in self.pending.iter().take(count).flat_map(|p| p.batch.iter()) {
-            if then.apply(entry).is_err() {
-                return true;
-            }
-        }
-        reaches(&then, &self.published) || then.status() == Status::Ended
+        let is_enough =
+            |then: Manifest| reaches(&then, &self.published) || then.status() == Status::Ended;
+        !self.is_ahead || self.preview(count).is_none_or(is_enough)
     }
 
     /// Whether a playlist that there was is still there, or another, once the first `count` batches are
@@ -608,21 +649,21 @@ impl State {
             Entry::Window(window) => window.first > self.published.head().msn,
             _ => false,
         };
-        let entries = || self.pending.iter().take(count).flat_map(|p| p.batch.iter());
-        if !self.published.is_playable() || !entries().any(begins_anew) {
-            return true;
-        }
-        let mut then = self.published.clone();
-        // `published` takes the same entries as `announced`.
-        let taken = entries().all(|entry| then.apply(entry).is_ok());
-        !taken || then.is_playable() || then.status() == Status::Ended
+        let mut entries = self.pending.iter().take(count).flat_map(|p| p.batch.iter());
+        let is_enough = |then: Manifest| then.is_playable() || then.status() == Status::Ended;
+        !self.published.is_playable()
+            || !entries.any(begins_anew)
+            || self.preview(count).is_none_or(is_enough)
     }
 
     /// Publishes every leading batch whose bytes are all here. Returns whether there was one.
     fn advance(&mut self) -> bool {
-        let ready = self.pending.iter().take_while(|p| self.is_ready(p)).count();
+        let ready = self.ready();
         if ready == 0 || !self.catches_up(ready) || !self.keeps_playlist(ready) {
             return false;
+        }
+        if self.has_diverged {
+            (self.published, self.has_diverged) = (self.base(), false);
         }
         self.is_ahead = false;
         for pending in self.pending.drain(..ready) {

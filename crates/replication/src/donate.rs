@@ -1,6 +1,6 @@
 //! Donation of a room's stream to a new home that takes the room over.
 //!
-//! In: `Donate` streams that homes open. Out: the published manifest of a feed, and the frames of its segments. The
+//! In: `Donate` streams that homes open. Out: the manifest of a feed, and the frames of its segments. The
 //! owner of the feed does not matter here: an edge, which received the room, or a home that has given it up. Which
 //! home may ask is not checked: every node of the cluster may see what viewers see.
 
@@ -47,7 +47,7 @@ impl Donations {
     /// The feed that reaches furthest.
     fn feed(&self, id: &FeedId) -> Option<Feed> {
         let feeds = self.holders.iter().filter_map(|holder| holder(id));
-        feeds.max_by_key(|feed| feed.manifest().head())
+        feeds.max_by_key(|feed| feed.continuable().head())
     }
 
     /// The most frames that any role has of a segment. An edge that follows the new home is ahead of the room that this
@@ -85,7 +85,7 @@ impl Donations {
 
     async fn renditions(&self, room: RoomId, sender: &mut Sender) -> Result<(), Error> {
         let Some(source) = self.feed(&room.clone().into()) else { return Ok(()) };
-        for listed in &source.manifest().renditions().video {
+        for listed in &source.continuable().renditions().video {
             let Some(name) = Rendition::new(&listed.name) else { continue };
             let id = FeedId::of(room.clone(), name);
             if let Some(feed) = self.feed(&id) {
@@ -129,7 +129,7 @@ impl Service for Donations {
 }
 
 fn encoded(feed: &Feed) -> Result<Vec<Bytes>, Error> {
-    Ok(feed.manifest().dump().iter().map(encode).collect::<Result<_, _>>()?)
+    Ok(feed.continuable().dump().iter().map(encode).collect::<Result<_, _>>()?)
 }
 
 /// The manifest that a donor has sent; none if it is empty.

@@ -416,8 +416,11 @@ impl Receiver {
 }
 
 /// Removes the segments that a later home has opened anew. A regional relay lists those of the earlier home until it hears
-/// of that, which this node may have done first.
+/// of that, which this node may have done first. The manifest of a home that is new here stays whole.
 fn drop_replaced(entries: &mut Vec<Entry>, known: &Manifest) {
+    if matches!(entries.first(), Some(Entry::Header(it)) if it.epoch > known.header().epoch) {
+        return;
+    }
     let mut is_replaced = false;
     entries.retain(|entry| {
         if let Entry::Open(open) = entry {

@@ -11,7 +11,7 @@ use wire::replica::{BytePosition, Resume};
 #[must_use]
 pub fn position(feed: &Feed, age_ms: u64, subscribers: u32) -> Option<Resume> {
     let (msn, frames) = feed.resume_point()?;
-    let (announced, head) = (feed.announced(), feed.manifest().head());
+    let (announced, head) = (feed.announced(), feed.continuable().head());
     let epoch = announced.header().epoch;
     let opened = announced.segment(msn).map_or(epoch, |segment| segment.open.epoch);
     Some(Resume {

@@ -269,7 +269,8 @@ async fn ask(room: &RoomId, candidates: &[Candidate<Donor>], now_ms: u64) -> Rec
     let (mut answers, mut progress) = (Vec::new(), vec![Progress::Asked; candidates.len()]);
     while let Ok(Some(answer)) = timeout_at(until, asked.join_next()).await {
         let Ok((place, past)) = answer else { continue };
-        progress[place] = if past.is_some() { Progress::Donated } else { Progress::Failed };
+        let head = past.as_ref().map(|past| past.manifest.head());
+        progress[place] = head.map_or(Progress::Failed, Progress::Donated);
         answers.extend(past.map(|past| (past, candidates[place].donor.clone())));
         if has_best(candidates, &progress) {
             break;

@@ -96,8 +96,6 @@ struct Home {
     fetch_at_ms: u64,
     /// The push of the past, if one may go on.
     past: Option<(u64, u64)>,
-    /// The epoch of the past.
-    past_epoch: u64,
     /// The donor of the rendition's past.
     rendition_donor: Option<Donor>,
     job: Option<rendition::Job>,
@@ -358,6 +356,26 @@ fn isolated_home_serves_its_own_viewers() {
         let shown = world.checker.counts.shown_apart;
         assert!(shown > 4, "seed {seed}: the old home has shown {shown} news to its side");
         assert!(world.placement.epoch > 10 && world.placement.home != 0, "there is a next one");
+    }
+}
+
+/// Both sides of a partition have continued the stream, and the next home has the past of either.
+#[test]
+fn move_after_a_partition_replaces_no_entry() {
+    let card = card();
+    for seed in 0..16 {
+        let mut world = World::new(seed, &card);
+        let (at_ms, long) = (CHAOS_MS + 2_000, 4_000 + 500 * (seed % 3));
+        let split = Fault::Split { long, edges: 1, with_ingest: seed % 4 > 0 };
+        let healed_ms = at_ms + long + 60 * seed;
+        // The others hear of the next home too late to be its donors.
+        let cuts = (1..EDGES).map(|edge| (healed_ms, Fault::CutEdge(edge, 2_500)));
+        world.faults = [(at_ms, split), (healed_ms, Fault::Move)].into();
+        world.faults.extend(cuts.filter(|_| seed % 2 == 0));
+        if let Err(violation) = world.run() {
+            panic!("seed {seed} at {} ms: {violation}", world.now_ms);
+        }
+        assert_eq!(world.checker.counts.given_up, 0, "seed {seed}");
     }
 }
 

@@ -23,7 +23,7 @@ async fn places<const N: usize>(
     Ok(places)
 }
 
-async fn join(edge: &Place, role: Role, user: &str) -> Result<Member> {
+pub(crate) async fn join(edge: &Place, role: Role, user: &str) -> Result<Member> {
     let token = Token::new(role, user).signed();
     eventually(&format!("{user} joins"), async || {
         Member::with_token(edge.at(8080), ROOM, &token).await.ok()
@@ -44,7 +44,7 @@ async fn resend(member: &mut Member, frame: &Value, expected: &str) -> Result<Va
     Ok(response)
 }
 
-async fn is_banned(edge: &Place, user: &str) -> Result<()> {
+pub(crate) async fn is_banned(edge: &Place, user: &str) -> Result<()> {
     let hello = json!({"t": "hello", "v": 1, "room": ROOM, "token": Token::new(Role::Member, user).signed()});
     eventually(&format!("{user} is refused"), async || {
         refused(edge.at(8080), &hello).await.ok().filter(|closed| closed.0 == 4005).map(drop)

@@ -242,3 +242,21 @@ fn next_part(list: &MediaPlaylist) -> (u64, usize) {
         None => (list.media_sequence, 0),
     }
 }
+
+/// Checks a playlist against the previous one, or alone if it belongs to a new broadcast or follows a long absence.
+///
+/// # Errors
+/// The rules that it breaks.
+pub fn observe(checker: &mut Checker, text: &str) -> Result<MediaPlaylist, String> {
+    let describe = |violations| format!("{violations:?}");
+    let list = Checker::new().observe(text).map_err(describe)?.clone();
+    let is_behind = |last: &MediaPlaylist| {
+        list.media_sequence >= last.media_sequence + last.segments.len() as u64
+    };
+    if checker.last().is_some_and(|last| {
+        is_behind(last) || last.ended && list.media_sequence > last.media_sequence
+    }) {
+        *checker = Checker::new();
+    }
+    checker.observe(text).map(|_| list).map_err(describe)
+}

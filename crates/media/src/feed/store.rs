@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::{Counters, Cursor, Error, Part, Read, SegmentFrames, Start, Timed, packing};
 use crate::frame::Frame;
 use crate::manifest::{
-    Config, Epoch, Msn, PartEnd, PartNumber, SegmentOpen, SegmentSeal, Status, TrackTimes,
+    Config, Epoch, Manifest, Msn, PartEnd, PartNumber, SegmentOpen, SegmentSeal, Status, TrackTimes,
 };
 use crate::track::TrackId;
 
@@ -208,10 +208,29 @@ impl Store {
 
     /// Drops the segments from `msn` on, which a later home did not know of.
     pub(super) fn void_from(&mut self, msn: Msn) {
-        while let Some(segment) = self.segments.pop_back_if(|s| s.open.msn >= msn) {
+        let kept = self.segments.partition_point(|s| s.open.msn < msn);
+        for segment in self.segments.split_off(kept) {
             self.counters.bytes -= segment.bytes;
             let whole = segment.has_all_parts().then(|| segment.parts.clone());
             self.keep_void(segment.open.epoch, segment.open.msn, whole, segment.parts);
+        }
+    }
+
+    /// Replaces all segments with those of `manifest`, unpublished. Frames of segments that both have are kept.
+    pub(super) fn replace(&mut self, manifest: &Manifest) {
+        let known: Vec<_> = self.segments.iter().map(|s| (s.open, s.frames.clone())).collect();
+        self.void_from(Msn(0));
+        for segment in manifest.segments() {
+            self.open(segment.open, Arc::clone(&segment.config));
+            let Some(stored) = self.segments.back_mut() else { continue };
+            let (total, sealed) = (segment.frames(), segment.sealed);
+            stored.close = segment.duration.map(|duration| Closed { duration, total, sealed });
+            if let Some((_, frames)) = known.iter().find(|(open, _)| *open == segment.open) {
+                let count = stored.total().map_or(usize::MAX, |total| total as usize);
+                stored.frames.extend(frames.iter().take(count).cloned());
+                stored.bytes = stored.frames.iter().map(|frame| frame.payload.len()).sum();
+                self.counters.bytes += stored.bytes;
+            }
         }
     }
 
@@ -390,6 +409,14 @@ impl Store {
             let Some(segment) = self.find(cursor.msn) else {
                 if !frames.is_empty() {
                     return Read::Frames(frames);
+                }
+                // A later home has taken back several segments that were read. What it repeats is not read twice.
+                let is_beyond = |newest: &&Stored| cursor.msn > newest.open.msn.next();
+                if let Some(newest) = self.segments.back().filter(is_beyond)
+                    && cursor.seen != TrackTimes::default()
+                {
+                    (cursor.msn, cursor.index, cursor.epoch) = (newest.open.msn, 0, None);
+                    continue;
                 }
                 // It has left the store, or a home without a past has skipped its number.
                 return match self.segments.back() {

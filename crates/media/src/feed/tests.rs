@@ -515,3 +515,73 @@ fn starved_feed_hides_probes_and_continues_after_the_gap() {
     assert_eq!(edge.resume_point(), Some((Msn(16), 4)), "skipped segments are not sent again");
     assert!(matches!(edge.segment(Epoch(7), Msn(15)), Lookup::Pending), "but can be fetched");
 }
+
+/// A home under `epoch` that seals the newest segment of `past`, and continues from `dts` with so many segments.
+fn successor(past: &Feed, epoch: u64, dts: u64, segments: u64) -> Feed {
+    let (feed, last) = (feed(), past.announced().last().unwrap().clone());
+    copy(past, &feed);
+    let (msn, next_part, duration) = (last.open.msn, last.next_part(), last.duration.unwrap());
+    let seal = crate::manifest::SegmentSeal { msn, epoch: Epoch(epoch), duration, next_part };
+    feed.apply(vec![Entry::Header(header(epoch)), Entry::Seal(seal)]).unwrap();
+    for index in 0..segments {
+        let (msn, first, dts) = (msn.0 + 1 + index, next_part.0 + index, dts + index * 2 * FRAME);
+        let Entry::Open(opened) = open(msn, first, dts) else { panic!("it is one") };
+        feed.apply(vec![Entry::Open(SegmentOpen { epoch: Epoch(epoch), ..opened })]).unwrap();
+        feed.push_next(Msn(msn), frame(dts, true)).unwrap();
+        feed.push_next(Msn(msn), frame(dts + FRAME, false)).unwrap();
+        feed.apply(vec![part(msn, first, 2, dts + 2 * FRAME), close(msn)]).unwrap();
+    }
+    feed
+}
+
+/// The stream of a home that was cut off after segment 10 and has reached 15, and that of the other side.
+fn partition() -> (Feed, Feed) {
+    let isolated = feed();
+    say_segment(&isolated, 10);
+    let others = successor(&isolated, 8, 100 * FRAME, 2);
+    (11..=15).for_each(|msn| say_segment(&isolated, msn));
+    (isolated, others)
+}
+
+#[test]
+fn edge_that_was_cut_off_continues_with_the_later_home() {
+    let ((isolated, others), edge) = (partition(), feed());
+    copy(&isolated, &edge);
+    let mut cursor = edge.cursor(Start::LatestKey).unwrap();
+    assert!(matches!(edge.read(&mut cursor, 100), Read::Frames(_)));
+    copy(&others, &edge);
+    assert_eq!(edge.listed(), isolated.listed(), "the playlist waits for the later home");
+    assert!(matches!(edge.segment(Epoch(7), Msn(15)), Lookup::Ready(_)), "and can be played");
+    assert_eq!(edge.continuable().head(), others.manifest().head());
+    let Read::Frames(frames) = edge.read(&mut cursor, 100) else { panic!("FLV waits too") };
+    assert!(frames[0].frame.key && frames[0].frame.dts >= 100 * FRAME);
+}
+
+#[test]
+fn home_that_continues_the_other_side_of_a_partition_replaces_the_stream() {
+    let ((isolated, others), edge, behind_relay) = (partition(), feed(), feed());
+    copy(&others, &edge);
+    copy(&edge, &behind_relay);
+    let (home, mut log) = (successor(&isolated, 9, 200 * FRAME, 1), edge.attach().1);
+    copy(&home, &edge);
+    assert_eq!(edge.manifest(), home.manifest());
+    assert_eq!(edge.listed().window().first, Msn(13), "11 and 12 were listed with other names");
+    for msn in 10..=15 {
+        let name = home.manifest().segment(Msn(msn)).unwrap().name_epoch();
+        assert!(matches!(edge.segment(name, Msn(msn)), Lookup::Ready(_)), "segment {msn}");
+    }
+    for batch in edge.batches_since(&mut log).unwrap() {
+        behind_relay.apply(batch.to_vec()).unwrap();
+    }
+    assert_eq!(behind_relay.announced(), home.announced());
+}
+
+#[test]
+fn home_that_is_far_behind_is_a_contradiction() {
+    let (early, edge) = (feed(), feed());
+    say_segment(&early, 10);
+    edge.apply(vec![Entry::Header(header(8)), window(500)]).unwrap();
+    say_segment(&edge, 500);
+    let refused = edge.apply(successor(&early, 9, 0, 1).attach().0);
+    assert_eq!(refused, Err(Error::FarBehind { theirs: Msn(11), ours: Msn(500) }));
+}

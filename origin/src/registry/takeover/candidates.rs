@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 
+use media::manifest::Head;
 use wire::replica::Resume;
 
 use crate::room::Past;
@@ -28,6 +29,10 @@ pub(crate) const PREPARE_MS: u64 = 1_000;
 
 /// Age of the newest part from which its home is taken for dead: a lease, less the interval of heartbeats.
 const SILENT_MS: u64 = 1_200;
+
+/// Age from which the donor may have been cut off and missed a home, whose subscribers it cannot count. A failover
+/// that includes an election takes less.
+const CUT_OFF_MS: u64 = 5_000;
 
 /// Arrivals remembered at a time: as many as a home serves.
 const MAX_CANDIDATES: usize = 2_048;
@@ -131,12 +136,14 @@ impl<D: PartialEq> Candidates<D> {
             let Resume { epoch, age_ms, .. } = best.resume;
             let is_home =
                 |it: &Candidate<D>| it.role != Role::Subscriber && it.resume.epoch >= epoch;
-            age_ms >= SILENT_MS || !best.resume.has_stream() || self.arrived.iter().any(is_home)
+            !best.resume.has_stream()
+                || age_ms < CUT_OFF_MS && (age_ms >= SILENT_MS || self.arrived.iter().any(is_home))
         });
         let is_complete = is_counted && arrived >= expected as usize;
         let is_confirmed = best.is_some_and(|best| {
             let agrees = |it: &&Candidate<D>| {
-                it.rank() == best.rank() && it.resume.parts > 0 && it.resume.age_ms >= SILENT_MS
+                let is_recent = (SILENT_MS..CUT_OFF_MS).contains(&it.resume.age_ms);
+                it.rank() == best.rank() && it.resume.parts > 0 && is_recent
             };
             self.arrived.iter().filter(|it| it.role == Role::Subscriber).filter(agrees).count() > 1
         });
@@ -159,19 +166,22 @@ impl<D: PartialEq> Candidates<D> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Progress {
     Asked,
-    Donated,
+    /// With the head of the manifest, which may be of an earlier home than the offer named.
+    Donated(Head),
     Failed,
 }
 
-/// Whether no donor that has yet to respond has offered more than one that has donated. The nearest donor responds first,
+/// Whether no donor that has yet to respond has offered more than one has donated. The nearest donor responds first,
 /// but a stream that continued from less would replace entries that another edge has listed.
 pub(crate) fn has_best<D>(candidates: &[Candidate<D>], progress: &[Progress]) -> bool {
-    let best = |wanted: Progress| {
-        let of_state = candidates.iter().zip(progress).filter(|(_, state)| **state == wanted);
-        of_state.map(|(candidate, _)| candidate.rank()).max()
-    };
-    best(Progress::Donated)
-        .is_some_and(|best_donated| best(Progress::Asked).is_none_or(|it| it <= best_donated))
+    let donated = progress.iter().filter_map(|state| match state {
+        Progress::Donated(head) => Some((head.epoch.0, head.msn.0, head.parts)),
+        _ => None,
+    });
+    let asked = candidates.iter().zip(progress).filter(|(_, state)| **state == Progress::Asked);
+    let offers = asked.map(|(candidate, _)| candidate.resume).filter(|offer| offer.parts > 0);
+    let best_offer = offers.map(|offer| (offer.epoch.0, offer.msn, offer.parts)).max();
+    donated.max().is_some_and(|best| Some(best) >= best_offer)
 }
 
 /// The past that goes furthest among the answers of donors, and the donors, the one it is from first.
@@ -269,15 +279,32 @@ mod tests {
     }
 
     #[test]
+    fn donors_that_were_cut_off_do_not_end_the_wait() {
+        let mut candidates = Candidates::default();
+        for donor in [1, 2] {
+            let mut stale = candidate(donor, (7, 300, 2), 1);
+            stale.resume.age_ms = CUT_OFF_MS;
+            candidates.add(stale);
+            assert_eq!(candidates.wait_until_ms(50, 0), Some(100 + SETTLE_MS));
+        }
+    }
+
+    #[test]
     fn donor_that_has_offered_most_is_awaited() {
-        use Progress::{Asked, Donated, Failed};
+        use Progress::{Asked, Failed};
+        use media::manifest::{Epoch, Msn};
+        let gave = |epoch, msn, parts| {
+            Progress::Donated(Head { epoch: Epoch(epoch), msn: Msn(msn), parts })
+        };
         let offers = [(7, 301, 1), (7, 301, 1), (7, 300, 9)].map(|head| candidate(1, head, 2));
         for (progress, is_enough) in [
-            ([Asked, Asked, Donated], false),
-            ([Failed, Asked, Donated], false),
+            ([Asked, Asked, gave(7, 300, 9)], false),
+            ([Failed, Asked, gave(7, 300, 9)], false),
             ([Failed, Failed, Asked], false),
-            ([Failed, Failed, Donated], true),
-            ([Asked, Donated, Asked], true),
+            ([Failed, Failed, gave(7, 300, 9)], true),
+            ([Asked, gave(7, 301, 1), Asked], true),
+            // It has heard of epoch 7, but has only the stream of a home that was cut off.
+            ([gave(5, 301, 1), Asked, Asked], false),
         ] {
             assert_eq!(has_best(&offers, &progress), is_enough, "{progress:?}");
         }

@@ -26,7 +26,7 @@ pub(super) struct Counts {
     parts: u64,
     segments: u64,
     /// Feeds that edges gave up.
-    given_up: u64,
+    pub(super) given_up: u64,
     /// Complete segments that were replaced at an edge.
     pub(super) changed: u64,
     /// Playlists that lost their newest complete segment.
@@ -80,6 +80,7 @@ pub(super) struct Checker {
 struct View {
     incarnation: u64,
     seen: Option<Arc<Manifest>>,
+    listed: Option<Arc<Manifest>>,
     /// The newest segment whose frames were looked at, by number and name, and where each track ended
     /// there.
     last: Option<((Msn, Epoch), Ends)>,
@@ -136,8 +137,15 @@ impl Checker {
             let newest = before.segments().iter().rfind(|segment| segment.duration.is_some());
             self.counts.shortened +=
                 u64::from(newest.is_some_and(|it| now.segment(it.open.msn).is_none()));
-            never_lowered(before, &now).map_err(|what| format!("edge {edge} lowers {what}"))?;
         }
+        let listed = feed.listed();
+        if let Some(before) = self.edges[edge].listed.as_ref().filter(is_shown) {
+            never_lowered(before, &listed).map_err(|what| format!("edge {edge} lowers {what}"))?;
+            if before.is_playable() && changed(before, &listed) > 0 {
+                return Err(format!("edge {edge} replaces an entry after {:?}", before.head()));
+            }
+        }
+        self.edges[edge].listed = Some(listed);
         for segment in now.segments().iter().rev().take(3).rev() {
             self.names(feed, segment).map_err(|what| format!("at edge {edge}: {what}"))?;
             let before = segment.open.msn.0.checked_sub(1).and_then(|msn| now.segment(Msn(msn)));
@@ -193,7 +201,7 @@ impl Checker {
         let reasons = self.begun.get(&open.epoch.0).copied().unwrap_or(0);
         // A camera that returns after a move may be too far ahead for the open segment.
         if breaks.len() > reasons && !self.has_breaks {
-            return Err(format!("{breaks:?} of epoch {} for {reasons} reasons", open.epoch.0));
+            return Err(format!("{breaks:?} for {reasons} reasons, the last at {open:?}"));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use media::frame::Frame;
 use media::manifest::{Entry, Msn, SegmentOpen, encode};
 use rand::Rng as _;
 use rand::rngs::StdRng;
-use replication::{Event, Input, Receiver, SegmentReceiver, Upstream, first_frame};
+use replication::{Error, Event, Input, Receiver, SegmentReceiver, Upstream, first_frame};
 use wire::replica::{BEAT_INTERVAL_MS, FromHome, SegmentHeader};
 
 use super::{Candidate, Donor, EDGES, Node, Role, World, rendition};
@@ -38,8 +38,6 @@ pub(super) struct Edge {
 struct Link {
     node: usize,
     epoch: u64,
-    /// The edge knows of a home that this one, by its donor, does not: what they say may not agree.
-    is_ahead: bool,
     cursor: LogCursor,
     beat_at_ms: u64,
     control: Delayed<FromHome>,
@@ -202,7 +200,6 @@ impl World {
         let mut link = Link {
             node,
             epoch: home.epoch,
-            is_ahead: resume.is_some_and(|resume| resume.epoch.0 > home.past_epoch),
             cursor,
             beat_at_ms: now_ms,
             control: Delayed(VecDeque::new()),
@@ -308,7 +305,7 @@ impl World {
             Ok(Event::Ended(_)) => edge.link = None,
             Err(error) if !error.is_contradiction() => edge.link = None,
             Err(error) => {
-                if !edge.link.as_ref().is_some_and(|link| link.is_ahead) {
+                if !matches!(error, Error::Feed(media::feed::Error::FarBehind { .. })) {
                     return Err(format!("edge {index} gives its feed up: {error}"));
                 }
                 // Its readers are let go, and start over with another.

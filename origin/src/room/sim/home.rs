@@ -75,9 +75,7 @@ impl World {
         let (mut past, donors) = choose(told);
         let offer = |donor: &&Donor| {
             let offered = past.as_mut().zip(self.holds(node, **donor, true));
-            offered.is_some_and(|(past, feed)| {
-                past.offer(rendition::name(), (*feed.manifest()).clone())
-            })
+            offered.is_some_and(|(past, feed)| past.offer(rendition::name(), feed.continuable()))
         };
         let best: Vec<_> = donors.iter().filter(offer).copied().collect();
         if past.is_none() {
@@ -107,7 +105,6 @@ impl World {
             rendition_donor: best.last().copied(),
             job: None,
             is_continuing: false,
-            past_epoch: past.as_ref().map_or(0, |past| past.manifest.header().epoch.0),
             past: mark.zip(past.map(|past| past.age_ms)),
         });
         Ok(())
@@ -131,8 +128,8 @@ impl World {
 
     /// The answer of a donor, if it can be asked and has anything.
     fn told(&self, node: usize, candidate: &Candidate<Donor>) -> Option<(Past, Donor)> {
-        let manifest = self.holds(node, candidate.donor, false)?.manifest();
-        let past = Past::new((*manifest).clone(), candidate.age_ms(self.now_ms));
+        let manifest = self.holds(node, candidate.donor, false)?.continuable();
+        let past = Past::new(manifest, candidate.age_ms(self.now_ms));
         past.is_there().then_some((past, candidate.donor))
     }
 

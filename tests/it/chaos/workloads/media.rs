@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use media::playlist::check::{Checker, MediaPlaylist};
 use rand::seq::IteratorRandom as _;
 use testkit::publisher::Publisher;
-use testkit::{flv, http};
+use testkit::{flv, hls, http};
 use tokio::time::{sleep, timeout};
 
 use super::{CLIENT_TIMEOUT, Client, RETRY_PAUSE, WATCHED, move_room, token};
@@ -126,7 +126,7 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
                 continue;
             }
         };
-        let list = match observe(&mut checker, &response.text()) {
+        let list = match hls::observe(&mut checker, &response.text()) {
             Ok(list) => list,
             Err(violations) => {
                 client.cluster.recorder.unexpected(format!("HLS at {edge}: {violations}"));
@@ -155,21 +155,6 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
             newest = last;
         }
     }
-}
-
-/// Checks a playlist against the previous one, or alone if it belongs to a new broadcast or follows a long absence.
-fn observe(checker: &mut Checker, text: &str) -> Result<MediaPlaylist, String> {
-    let describe = |violations| format!("{violations:?}");
-    let list = Checker::new().observe(text).map_err(describe)?.clone();
-    let is_behind = |last: &MediaPlaylist| {
-        list.media_sequence >= last.media_sequence + last.segments.len() as u64
-    };
-    if checker.last().is_some_and(|last| {
-        is_behind(last) || last.ended && list.media_sequence > last.media_sequence
-    }) {
-        *checker = Checker::new();
-    }
-    checker.observe(text).map(|_| list).map_err(describe)
 }
 
 fn uris(list: &MediaPlaylist) -> BTreeSet<String> {
