@@ -361,17 +361,18 @@ fn isolated_home_serves_its_own_viewers() {
 
 /// Both sides of a partition have continued the stream, and the next home has the past of either.
 #[test]
-fn move_after_a_partition_replaces_no_entry() {
+fn failover_after_a_partition_replaces_no_entry() {
     let card = card();
     for seed in 0..16 {
         let mut world = World::new(seed, &card);
         let (at_ms, long) = (CHAOS_MS + 2_000, 4_000 + 500 * (seed % 3));
         let split = Fault::Split { long, edges: 1, with_ingest: seed % 4 > 0 };
-        let healed_ms = at_ms + long + 60 * seed;
-        // The others hear of the next home too late to be its donors.
-        let cuts = (1..EDGES).map(|edge| (healed_ms, Fault::CutEdge(edge, 2_500)));
-        world.faults = [(at_ms, split), (healed_ms, Fault::Move)].into();
-        world.faults.extend(cuts.filter(|_| seed % 2 == 0));
+        let killed_ms = at_ms + long + 60 * seed - 400;
+        // The others reach the next home too late to be its donors.
+        let placed_ms = killed_ms + LEASE_MS + TICK_MS;
+        let cuts = (1..EDGES).map(|edge| (placed_ms, Fault::CutEdge(edge, 1_500)));
+        world.faults = [(at_ms, split), (killed_ms, Fault::KillHome)].into();
+        world.faults.extend(cuts.filter(|_| seed % 2 == 1));
         if let Err(violation) = world.run() {
             panic!("seed {seed} at {} ms: {violation}", world.now_ms);
         }

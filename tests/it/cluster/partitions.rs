@@ -7,9 +7,13 @@ use auth::Role;
 use futures_util::future::try_join_all;
 use media::playlist::check::Checker;
 use netlab::Conditions;
+use netlab::relay::Relay;
 use serde_json::json;
+use tempfile::TempDir;
+use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
 use testkit::{eventually, flv, hls, http};
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::chat::applications::post;
@@ -33,33 +37,85 @@ async fn poll(edge: &Place, newest: &std::cell::Cell<u64>) -> Result<()> {
     }
 }
 
-/// The room can only return to o2, because o3 takes no rooms and o1 dies.
+/// o2 is the home, and e2 is on its side. The room can only return to it, because o3 takes no rooms.
+struct Cluster {
+    places: [Place; 5],
+    nodes: Vec<Tidewater>,
+    wan: Relay,
+    isolated_push: JoinHandle<Result<()>>,
+    _dir: TempDir,
+}
+
+impl Cluster {
+    async fn start() -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
+        let [_, o2, o3, ..] = &places;
+        let config = std::fs::read_to_string(&o3.config)?;
+        std::fs::write(&o3.config, config.replace(r#""control", "origin""#, r#""control""#))?;
+        for place in &places {
+            place.set("auth", &format!("token_secret = \"{SECRET}\""))?;
+            place.set("cluster", "bypass = false")?;
+        }
+        let wan = wan::between(&places, |_, _| 0)?;
+        let nodes = try_join_all(places.iter().map(Place::start)).await?;
+        let lead = async || o3.json(&["cluster", "transfer-leader", o3.id]).await.ok();
+        eventually("the third node leads", lead).await?;
+        let isolated_push = push(o2).await?;
+        settle_at(o2, ROOM).await?;
+        Ok(Self { places, nodes, wan, isolated_push, _dir: dir })
+    }
+
+    fn link_sides(&self, conditions: Conditions) {
+        for other in ["o1", "o3", "e1"] {
+            ["o2", "e2"]
+                .into_iter()
+                .for_each(|it| self.wan.network.set_both(it, other, conditions));
+        }
+    }
+
+    async fn moved_to(&self, id: &str) -> Result<String> {
+        home(&self.places[2], ROOM, |home| home == id).await
+    }
+}
+
+async fn push(at: &Place) -> Result<JoinHandle<Result<()>>> {
+    let (app, name) = ROOM.split_once('/').context("a room")?;
+    let connect = async || Publisher::connect(at.at(1935), app, name).await.ok();
+    eventually("the push is accepted", connect).await.map(keep_pushing)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn room_returns_to_an_isolated_home_with_bans_and_playlists_intact() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
-    let [o1, o2, o3, e1] = &places;
-    for (place, roles) in [(o2, r#""control", "origin", "edge""#), (o3, r#""control""#)] {
-        let config = std::fs::read_to_string(&place.config)?;
-        std::fs::write(&place.config, config.replace(r#""control", "origin""#, roles))?;
+async fn room_returns_to_an_isolated_home_with_the_bans_of_the_other_side() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    let (first, last) = (cluster.nodes.remove(0), cluster.nodes.pop().context("an edge")?);
+    let [o1, o2, _, e1, e2] = &cluster.places;
+    let _members = (join(e1, Role::Member, "a").await?, join(e2, Role::Member, "b").await?);
+    cluster.link_sides(Conditions::CUT);
+    cluster.moved_to(o1.id).await?;
+    post(o1.at(8081), "moderation", json!({"action": "ban", "user": "troll"}), 204).await?;
+    first.kill().await?;
+    // This edge hears the news last, and so keeps the chat open at the old home.
+    last.signal("STOP").await?;
+    cluster.link_sides(Conditions::CLEAN);
+    cluster.moved_to(o2.id).await?;
+    cluster.nodes[0].log().says(&["stream taken over"]).await?;
+    last.signal("CONT").await?;
+    // A member that is admitted has made its edge enter the room.
+    for edge in [e1, e2] {
+        join(edge, Role::Member, "c").await?.say("1", edge.id).await?;
+        is_banned(edge, "troll").await?;
     }
-    for place in &places {
-        place.set("auth", &format!("token_secret = \"{SECRET}\""))?;
-    }
-    let wan = wan::between(&places, |_, _| 0)?;
-    let link = |conditions| ["o1", "o3", "e1"].map(|to| wan.network.set_both("o2", to, conditions));
-    let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
-    let lead = async || o3.json(&["cluster", "transfer-leader", o3.id]).await.ok();
-    eventually("the third node leads", lead).await?;
-    let (app, name) = ROOM.split_once('/').context("a room")?;
-    let push = async |at: &Place| {
-        let connect = async || Publisher::connect(at.at(1935), app, name).await.ok();
-        eventually("the push is accepted", connect).await.map(keep_pushing)
-    };
-    let isolated_push = push(o2).await?;
-    settle_at(o2, ROOM).await?;
-    let _members = (join(o2, Role::Member, "a").await?, join(e1, Role::Member, "b").await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn playlists_stay_intact_when_the_isolated_stream_is_continued() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    let first = cluster.nodes.remove(0);
+    let [o1, o2, _, e1, e2] = &cluster.places;
     let mut viewer = flv::Viewer::when_live(e1.at(8080), &format!("/{ROOM}.flv")).await?;
     let newest = [0, 0].map(std::cell::Cell::new);
     let advance = async |segments| {
@@ -69,26 +125,24 @@ async fn room_returns_to_an_isolated_home_with_bans_and_playlists_intact() -> Re
     };
     let story = async {
         advance(1).await?;
-        link(Conditions::CUT);
-        home(o3, ROOM, |home| home == o1.id).await?;
+        cluster.link_sides(Conditions::CUT);
+        cluster.moved_to(o1.id).await?;
         push(o1).await?;
-        post(o1.at(8081), "moderation", json!({"action": "ban", "user": "troll"}), 204).await?;
         advance(2).await?;
-        isolated_push.abort();
-        nodes.remove(0).kill().await?;
-        // This edge is late, so o2 continues its own stream.
-        wan.network.set_both("o3", "e1", Conditions::CUT);
-        wan.network.set_both("o2", "o3", Conditions::CLEAN);
-        home(o3, ROOM, |home| home == o2.id).await?;
+        cluster.isolated_push.abort();
+        first.kill().await?;
+        // The other edge is late, so o2 continues its own stream.
+        cluster.wan.network.set_both("o3", "e1", Conditions::CUT);
+        cluster.wan.network.set_both("o2", "o3", Conditions::CLEAN);
+        cluster.moved_to(o2.id).await?;
         push(o2).await?;
-        wan.network.set_both("o3", "e1", Conditions::CLEAN);
-        link(Conditions::CLEAN);
-        advance(3).await?;
-        try_join_all([o2, e1].map(|edge| is_banned(edge, "troll"))).await
+        cluster.wan.network.set_both("o3", "e1", Conditions::CLEAN);
+        cluster.link_sides(Conditions::CLEAN);
+        advance(3).await
     };
     tokio::select! {
-        result = story => drop(result?),
-        result = poll(o2, &newest[0]) => result?,
+        result = story => result?,
+        result = poll(e2, &newest[0]) => result?,
         result = poll(e1, &newest[1]) => result?,
         result = viewer.watch(|_| false) => bail!("the FLV viewer has stopped: {result:?}"),
     }

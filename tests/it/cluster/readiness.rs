@@ -44,8 +44,8 @@ async fn edge_without_leader_is_ready() -> Result<()> {
     ensure!(row.contains(" ? ") && !row.contains(" up "), "{table}");
     says(e1, 8081, 200, "stale state").await?;
     eventually("a new push is sent to another origin", async || {
-        let refused = Publisher::connect(o1.at(1935), "live", "new").await.err()?;
-        refused.to_string().contains("try another origin").then_some(())
+        Publisher::connect(o1.at(1935), "live", "new").await.err()?;
+        one.log().has(&["push refused", "try another origin"]).then_some(())
     })
     .await?;
 
