@@ -187,9 +187,11 @@ impl Receiver {
         let (feed, age_ms) = (self.feed()?, now_ms.saturating_sub(self.last_part_ms));
         let Some(mut resume) = position(feed, age_ms, self.subscribers) else {
             let epoch = Epoch(feed.announced().header().epoch.0);
-            let is_recent = self.beat_ms.is_some_and(|at| now_ms < at + NO_STREAM_LIFE_MS);
-            return (is_recent && feed.announced().last().is_none())
-                .then(|| Resume::without_stream(epoch, self.subscribers));
+            // Without a heartbeat, any number of other subscribers may know more.
+            let (at_ms, subscribers) =
+                self.beat_ms.map_or((self.last_part_ms, u32::MAX), |at| (at, self.subscribers));
+            return (now_ms < at_ms + NO_STREAM_LIFE_MS && feed.announced().last().is_none())
+                .then(|| Resume::without_stream(epoch, subscribers));
         };
         resume.bytes.frames += u32::from(is_injected(Bug::SkipFrameOnResume));
         Some(resume)
@@ -335,6 +337,7 @@ impl Receiver {
         let epoch = epoch_of(self.target());
         let was_started = std::mem::replace(&mut self.is_started, true);
         if !was_started {
+            self.last_part_ms = now_ms;
             return Ok(Event::Started);
         }
         if epoch == before || epoch < self.placed {

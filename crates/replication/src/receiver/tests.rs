@@ -357,7 +357,7 @@ fn absence_of_a_stream_is_reported_only_while_it_is_recent() {
     let mut receiver = Receiver::new(0, Limits::default());
     receiver.accept(0, Upstream::Home, Epoch(7)).unwrap();
     assert_eq!(receiver.handle(0, message(&[header(7)])).unwrap(), Event::Started);
-    assert_eq!(receiver.resume(0), None, "the number of subscribers is unknown");
+    assert_eq!(receiver.resume(0), Some(Resume::without_stream(Epoch(7), u32::MAX)));
     let beat = Input::Message(FromHome::Beat { number: 1, subscribers: 3 });
     assert!(matches!(receiver.handle(250, beat), Ok(Event::Beat { .. })));
     assert_eq!(receiver.resume(5_000), Some(Resume::without_stream(Epoch(7), 3)));

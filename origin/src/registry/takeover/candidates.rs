@@ -151,12 +151,16 @@ impl<D: PartialEq> Candidates<D> {
         (!is_complete).then(|| first.max(begun_ms) + settle_ms + allowance_ms / 2)
     }
 
-    /// The donors that have arrived with a stream, unless a later home had none; the one that has most is first.
+    /// The donors that have arrived with a stream, unless that is known to be over; the one that has most is first.
+    ///
+    /// A home without a stream rules out its own epoch too. Its subscriber may only have missed the start.
     pub(crate) fn take(&mut self) -> Vec<Candidate<D>> {
         let Self { mut arrived, .. } = std::mem::take(self);
         let without = arrived.iter().filter(|it| !it.resume.has_stream());
-        let idle_epoch = without.map(|it| it.resume.epoch).max().unwrap_or_default();
-        arrived.retain(|it| it.resume.has_stream() && it.resume.epoch >= idle_epoch);
+        let first_epoch = without.map(|it| it.resume.epoch.0 + u64::from(it.role == Role::Home));
+        let first_epoch = first_epoch.max().unwrap_or_default();
+        // By the epoch of its segments: a donor that was cut off may since have heard of a later home.
+        arrived.retain(|it| it.resume.has_stream() && it.resume.bytes.epoch.0 >= first_epoch);
         arrived.sort_by_key(|candidate| Reverse(candidate.rank()));
         arrived
     }
@@ -253,6 +257,20 @@ mod tests {
             candidates.add(second);
             assert_eq!(candidates.wait_until_ms(50, 0), None);
             assert_eq!(Vec::from_iter(candidates.take().iter().map(|it| it.donor)), asked);
+        }
+    }
+
+    #[test]
+    fn donor_that_missed_the_end_of_a_stream_does_not_revive_it() {
+        let stale = candidate(2, (7, 300, 1), 2);
+        let informed =
+            Candidate { resume: Resume { epoch: Epoch(9), ..stale.resume }, ..stale.clone() };
+        for (role, epoch, donor) in [(Role::Home, 7, stale), (Role::Subscriber, 9, informed)] {
+            let (mut candidates, resume) =
+                (Candidates::default(), Resume::without_stream(Epoch(epoch), 2));
+            candidates.add(Candidate { role, resume, ..candidate(1, (0, 0, 0), 0) });
+            candidates.add(donor);
+            assert!(candidates.take().is_empty(), "{role:?}");
         }
     }
 
