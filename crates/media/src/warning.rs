@@ -82,6 +82,10 @@ pub enum Warning {
     TimestampJump,
     /// Packets were lost lately and not retransmitted in time.
     PacketLoss,
+    /// So many are lost that there is no video.
+    VideoLost,
+    /// A WebRTC publisher's key frames are too far apart. A browser sends them as often as its uplink allows.
+    RareKeyFrames,
     /// The key frames of a further video track are not those of the first, so this rendition is not listed.
     UnalignedTrack(String),
     /// The backup encoder of this broadcast cannot take over.
@@ -103,7 +107,7 @@ impl Warning {
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
-            Self::KeyFrameInterval => "key_frame_interval",
+            Self::KeyFrameInterval | Self::RareKeyFrames => "key_frame_interval",
             Self::SlowerThanRealTime { .. } => "slower_than_real_time",
             Self::FasterThanRealTime => "faster_than_real_time",
             Self::FrameRate { .. } => "frame_rate",
@@ -124,7 +128,7 @@ impl Warning {
             Self::OpenGop => "open_gop",
             Self::Interlaced => "interlaced",
             Self::TimestampJump => "timestamp_jump",
-            Self::PacketLoss => "packet_loss",
+            Self::PacketLoss | Self::VideoLost => "packet_loss",
             Self::UnalignedTrack(_) => "unaligned_track",
             Self::BackupLost => "backup_lost",
             Self::MainLost => "main_lost",
@@ -235,6 +239,10 @@ impl std::fmt::Display for Warning {
                 f.write_str("timestamps jump: check the encoder's source and clock")
             }
             Self::PacketLoss => f.write_str("packet loss: lower the bit rate or raise SRT latency"),
+            Self::VideoLost => f.write_str("packet loss has stopped the video: lower the bit rate"),
+            Self::RareKeyFrames => f.write_str(
+                "few key frames: a browser needs a faster uplink, an encoder an interval of 1–2 s",
+            ),
             Self::BackupLost => f.write_str("the backup encoder is not ready: check it"),
             Self::StandbyKeyFrameInterval => {
                 f.write_str("set the standby encoder's key-frame interval to 1–2 s")

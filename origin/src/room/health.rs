@@ -20,6 +20,8 @@ pub(super) const MAX_KEY_INTERVAL_MS: i64 = 4_100;
 const JUMP_MS: i64 = 1_000;
 /// Time for which a fault of single frames is shown: until a long GOP has shown it again.
 const FRAME_FAULT_MS: u64 = 15_000;
+/// Share of lost packets, of 1,000, that explains missing video although no frame is known to be lost.
+const HEAVY_LOSS_PERMILLE: u16 = 50;
 /// Time for which reconnects are shown after the last one.
 const RECONNECT_MS: u64 = 60_000;
 
@@ -49,6 +51,7 @@ fn severity(warning: &Warning) -> Severity {
         | Warning::Undecodable { .. }
         | Warning::EqualTimestamps
         | Warning::NoKeyFrame
+        | Warning::VideoLost
         | Warning::NoPicture => Severity::Error,
         Warning::AacConfiguration => Severity::Info,
         _ => Severity::Warning,
@@ -186,6 +189,28 @@ impl Monitor {
                 out.push(fault);
             }
         }
+        self.blame_uplink(out);
+    }
+
+    /// Replaces advice about the encoder where the connection is the cause.
+    fn blame_uplink(&self, out: &mut Vec<Warning>) {
+        use Warning::{FrameRate, KeyFrameInterval, NoKeyFrame, NoPicture, PacketLoss};
+        let Some(uplink) = self.uplink else { return };
+        let has_loss = out.contains(&PacketLoss);
+        let lacks_video = out.iter().any(|it| matches!(it, NoPicture | NoKeyFrame));
+        if has_loss || lacks_video && uplink.loss_permille >= HEAVY_LOSS_PERMILLE {
+            out.retain(|it| {
+                !matches!(
+                    it,
+                    NoPicture | NoKeyFrame | KeyFrameInterval | FrameRate { .. } | PacketLoss
+                )
+            });
+            out.push(if lacks_video { Warning::VideoLost } else { PacketLoss });
+        }
+        // Only WebRTC has no fixed latency.
+        for warning in out.iter_mut().filter(|it| **it == KeyFrameInterval) {
+            *warning = uplink.latency_ms.map_or(Warning::RareKeyFrames, |_| KeyFrameInterval);
+        }
     }
 }
 
@@ -245,6 +270,24 @@ mod tests {
                 Uplink { loss_permille: 100, unrecovered, ..Uplink::default() },
             );
             assert_eq!(codes(&monitor) == ["packet_loss"], is_warned, "{now_ms}");
+        }
+    }
+
+    #[test]
+    fn packet_loss_is_named_instead_of_the_camera() {
+        use Warning::{KeyFrameInterval, NoPicture, PacketLoss, RareKeyFrames, VideoLost};
+        for (loss_permille, unrecovered, found, expected) in [
+            (10, 0, NoPicture, NoPicture),
+            (10, 1, NoPicture, VideoLost),
+            (200, 0, NoPicture, VideoLost),
+            (10, 1, KeyFrameInterval, PacketLoss),
+            (0, 0, KeyFrameInterval, RareKeyFrames),
+        ] {
+            let (mut monitor, mut warnings) = (Monitor::default(), vec![found]);
+            monitor.note_uplink(0, Uplink::default());
+            monitor.note_uplink(1, Uplink { loss_permille, unrecovered, ..Uplink::default() });
+            monitor.warnings(true, &mut warnings);
+            assert_eq!(warnings, [expected]);
         }
     }
 
