@@ -96,6 +96,11 @@ pub trait Source: Send + Sync + 'static {
         Box::pin(async { rtc::signal::disabled() })
     }
 
+    /// Whether the cluster has a transcoder that is up.
+    fn has_transcoder(&self) -> bool {
+        false
+    }
+
     /// Receives the audio of a feed's room as Opus, until the future is dropped.
     fn opus(&self, _feed: FeedId, out: mpsc::Sender<Opus>) -> BoxFuture<'_, ()> {
         Box::pin(async move {

@@ -390,6 +390,11 @@ impl Source for Upstreams {
         Box::pin(webrtc::signal(&self.inner, node, signal))
     }
 
+    fn has_transcoder(&self) -> bool {
+        let table = self.inner.client.nodes().borrow().clone();
+        table.up().any(|node| node.spec.roles.has(cluster::Roles::TRANSCODE))
+    }
+
     fn opus(&self, feed: FeedId, out: mpsc::Sender<Opus>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let Ok((_, hold)) = self.hold(&feed, Holder::Local).await else { return };

@@ -98,6 +98,28 @@ impl Rules<'_> {
                 self.report("webrtc.advertise", format!("has {address:?}; use host or host:port"));
             }
         }
+        let webrtc = &self.config.webrtc;
+        for url in webrtc.ice_servers.iter() {
+            let (scheme, rest) = url.split_once(':').unwrap_or_default();
+            let (address, query) = rest.split_once('?').unwrap_or((rest, "transport=udp"));
+            let is_turn = matches!(scheme, "turn" | "turns");
+            let is_valid = (is_turn || scheme == "stun" && address == rest)
+                && matches!(query, "transport=udp" | "transport=tcp")
+                && !address.contains(['@', '/', '>'])
+                && crate::listeners::host_and_port(address).is_some();
+            if !is_valid {
+                let forms = "stun:HOST:PORT, turn:HOST:PORT?transport=tcp or turns:HOST:PORT";
+                self.report("webrtc.ice_servers", format!("has an invalid URL; use {forms}"));
+            } else if is_turn && webrtc.turn_secret.is_none() && webrtc.turn_login.is_none() {
+                self.report(
+                    "webrtc.ice_servers",
+                    "has a TURN server; set webrtc.turn_secret or webrtc.turn_login",
+                );
+            }
+        }
+        if webrtc.turn_login.as_ref().is_some_and(|login| !login.reveal().contains(':')) {
+            self.report("webrtc.turn_login", "must be user:password");
+        }
     }
 
     fn control_nodes(&mut self) {

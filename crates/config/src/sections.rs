@@ -166,6 +166,17 @@ sections! {
         convert_audio: bool = "false",
         /// Also opens `webrtc.listen` for TCP, which clients use where UDP is blocked.
         tcp: bool = "true",
+        /// Moves a WHEP viewer whose link is too slow to a [lower rendition or audio
+        /// alone](../publish/webrtc.md#slow-links), and back. Also starts a rendition for WHEP viewers of a stream with
+        /// B-frames. `init` sets `true`.
+        adapt: bool = "false",
+        /// [STUN and TURN servers](../publish/webrtc.md#restricted-networks) that clients are told of, such as
+        /// `turns:turn.example.org:443`.
+        ice_servers: List<String> = "",
+        /// Secret that the TURN servers share, as coturn's `static-auth-secret`. Clients get credentials that expire.
+        turn_secret: Option<Secret> = "",
+        /// `user:password` for TURN servers without such a secret. Every admitted client learns it.
+        turn_login: Option<Secret> = "",
     }
 
     /// HTTP listener for viewers. Used by edges.
@@ -418,7 +429,7 @@ sections! {
         pushes_per_room: Number<0, 1_000_000_000> = "120" [reload],
         /// Publish attempts to all rooms.
         pushes_per_node: Number<0, 1_000_000_000> = "6000" [reload],
-        /// Requests from one address for `/route`, a stream's health and WebRTC sessions.
+        /// Requests from one address for `/route`, a stream's health and WHIP sessions.
         questions_per_address: Number<0, 1_000_000_000> = "300" [reload],
         /// Player quality (QoE) reports from one address; a player sends two per minute.
         qoe_per_address: Number<0, 1_000_000_000> = "600" [reload],
@@ -709,6 +720,7 @@ pub(super) const DEV_DEFAULTS: &[(&str, &str)] = &[
     ("srt.play", "true"),
     ("webrtc.listen", "127.0.0.1:8189"),
     ("webrtc.convert_audio", "true"),
+    ("webrtc.adapt", "true"),
     ("http.listen", "127.0.0.1:8080"),
     ("http.congestion_control", "bbr"),
     ("http.drain_delay", "0s"),

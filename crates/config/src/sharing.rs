@@ -30,6 +30,7 @@ const RECIPIENTS: &[(&str, Roles)] = &[
     ("srt.passphrase", ORIGIN),
     ("srt.", MEDIA),
     ("webrtc.advertise", NONE),
+    ("webrtc.turn_", EDGE),
     ("webrtc.", MEDIA),
     ("http.tls.", NONE),
     ("http.advertise", NONE),

@@ -1,45 +1,43 @@
-//! One peer connection: drives str0m with the packets of its session, and ends it on silence.
+//! One peer connection: gives its packets to str0m or to its media, and ends it on silence.
 //!
 //! The task of a session owns it and keeps calling [`Connection::next`], so a panic in the library costs that session
 //! only.
 
+mod media;
 mod paths;
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
-use str0m::format::CodecExtra;
-use str0m::media::{KeyframeRequestKind, MediaData};
 use str0m::net::Receive;
-use str0m::rtp::{Extension, RtpWrite};
+use str0m::rtp::Extension;
 use str0m::{IceCreds, Output, Rtc, RtcConfig};
 use tokio::sync::mpsc;
 use tokio::time::{Sleep, sleep};
 use wire::webrtc::{Change, Response};
 
+use self::media::{Media, Role};
 use self::paths::Paths;
 use crate::port::{Input, Packet, Pending, Port, Registration, is_stun, no_session};
+use crate::rtp::receiver::Receiver;
+use crate::rtp::sender::{Outgoing, Sender};
+use crate::rtp::srtp::Srtp;
+use crate::rtp::{Downlink, Frame, is_media};
 use crate::sdp::{self, Track};
-use crate::{Direction, End, Error, Kind, Offer, crypto};
+use crate::{Direction, End, Error, Kind, Offer, Payloads, crypto};
 
 /// Time for ICE and DTLS.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without a packet after which the client is gone. It allows for an ICE restart on another network.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time for which audio waits for a missing packet. It is not retransmitted, only reordered.
-const AUDIO_REORDER: Duration = Duration::from_millis(40);
-/// Sent video that is kept for retransmission, and the most that retransmissions may be of all traffic.
-const RESEND_PACKETS: usize = 2048;
-const RESEND_AGE: Duration = Duration::from_millis(1500);
-const RESEND_SHARE: f32 = 0.3;
-const STATS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What a connection reports.
 #[derive(Debug)]
 pub enum Event {
     /// Media can flow.
     Connected,
+    /// A viewer has lost video beyond repair, and needs a key frame.
+    PictureLoss,
     /// A frame of a publisher.
     Frame(Frame),
     /// The quality of a publisher's connection in the last seconds.
@@ -51,31 +49,17 @@ pub enum Event {
     },
 }
 
-/// A whole frame, in order.
-#[derive(Debug, Clone)]
-pub struct Frame {
-    /// Its track.
-    pub kind: Kind,
-    /// H.264 with start codes, or one Opus packet.
-    pub data: Arc<[u8]>,
-    /// Its RTP timestamp, unwrapped.
-    pub time: u64,
-    /// Arrival of its first packet.
-    pub arrived: Instant,
-    /// The track's last sender report: an RTP timestamp, and the publisher's clock at it.
-    pub report: Option<(u32, SystemTime)>,
-    /// Whether it is a video key frame.
-    pub is_key: bool,
-    /// Whether packets before it are lost for good.
-    pub follows_loss: bool,
-}
-
 /// A session's connection to its client.
 pub struct Connection {
     rtc: Rtc,
+    /// The library's next timeout; none while it may have output.
+    rtc_due: Option<Instant>,
     direction: Direction,
-    /// Each with its next sequence number.
-    tracks: Vec<(Track, u64)>,
+    tracks: Vec<Outgoing>,
+    cname: String,
+    keys: crypto::AgreedKeys,
+    /// Once connected.
+    media: Option<Media>,
     remote: IceCreds,
     /// The entity tag of the ICE session.
     tag: String,
@@ -86,7 +70,6 @@ pub struct Connection {
     /// The end of the time to connect, then of the silence.
     expires: Instant,
     timer: Pin<Box<Sleep>>,
-    quality: (Option<Duration>, f32),
 }
 
 impl Port {
@@ -115,34 +98,32 @@ impl Connection {
         pending: Pending,
     ) -> Result<(Box<Self>, Response), Error> {
         let (direction, remote) = (offer.direction, offer.credentials.clone());
-        // A first number beyond 2^15 can wrap before the client has seen a packet (RFC 3711, 3.3.1).
-        let tracks = Vec::from_iter(
-            offer.tracks.iter().map(|track| (*track, rand::random_range(0..1 << 15))),
-        );
-        let candidates = registration.port.candidates();
-        let (mut rtc, answer) = offer.accept(config(direction), &candidates)?;
-        for (track, _) in &tracks {
-            if let Some(stream) = rtc.direct_api().stream_tx_by_mid(track.mid, None) {
-                let packets = if track.kind == Kind::Video { RESEND_PACKETS } else { 1 };
-                stream.set_rtx_cache(packets, RESEND_AGE, Some(RESEND_SHARE));
-            }
-        }
+        let (offered, candidates) = (offer.tracks.clone(), registration.port.candidates());
+        let accept = || offer.accept(config(direction), &candidates);
+        let (accepted, keys) = crypto::with_keys(direction == Direction::Publish, accept);
+        let (mut rtc, answer) = accepted?;
+        let tracks = Vec::from_iter(offered.into_iter().map(|track| take_sources(&mut rtc, track)));
+        let cname = answer.lines().find_map(|line| line.split_once(" cname:"));
+        let cname = cname.map_or("", |(_, name)| name).to_owned();
         registration.set_user(rtc.direct_api().local_ice_credentials().ufrag);
         let (secret, tag) = (Some(registration.secret.clone()), crypto::secret(12));
         let response = Response { secret, tag: Some(tag.clone()), ..Response::new(201, answer) };
         let connection = Self {
             rtc,
+            rtc_due: None,
             direction,
             tracks,
+            cname,
+            keys,
+            media: None,
             remote,
             tag,
+            paths: Paths::new(&candidates, registration.port.udp()),
             registration,
             inbox,
-            paths: Paths::new(&candidates),
             pending: Some(pending),
             expires: now() + CONNECT_TIMEOUT,
             timer: Box::pin(sleep(CONNECT_TIMEOUT)),
-            quality: (None, 0.0),
         };
         Ok((Box::new(connection), response))
     }
@@ -158,21 +139,23 @@ impl Connection {
     /// The end of the connection.
     pub async fn next(&mut self) -> Result<Event, End> {
         loop {
-            let due = match self.rtc.poll_output()? {
-                Output::Transmit(packet) => {
-                    self.paths.queue(packet);
-                    continue;
-                }
-                Output::Event(event) => match self.interpret(event)? {
+            let Some(rtc_due) = self.rtc_due else {
+                match self.poll_rtc()? {
                     Some(event) => return Ok(event),
                     None => continue,
-                },
-                Output::Timeout(due) => due.min(self.expires),
+                }
             };
+            let (polled, mut due) = (now(), rtc_due.min(self.expires));
+            if let Some(media) = &mut self.media {
+                if let Some(event) = media.poll(polled, &mut self.paths) {
+                    return Ok(event);
+                }
+                due = due.min(media.deadline(polled));
+            }
             while !self.paths.flush(self.registration.port.udp()) {
                 self.registration.port.udp().writable().await;
             }
-            if due <= now() {
+            if due <= polled {
                 tokio::task::coop::consume_budget().await;
                 self.advance()?;
                 continue;
@@ -188,35 +171,54 @@ impl Connection {
         }
     }
 
-    /// Queues the packets of a frame for a viewer, and returns their bytes. `wall` is the moment of `time`, on a clock
-    /// that both tracks share.
-    pub fn write(&mut self, kind: Kind, time: u32, wall: Instant, payloads: &[Arc<[u8]>]) -> usize {
-        let Some((track, sequence)) = self.tracks.iter_mut().find(|(track, _)| track.kind == kind)
-        else {
-            return 0;
-        };
-        let mut api = self.rtc.direct_api();
-        let Some(stream) = api.stream_tx_by_mid(track.mid, None) else { return 0 };
-        let is_video = kind == Kind::Video;
-        for (index, payload) in payloads.iter().enumerate() {
-            let packet =
-                RtpWrite::new(track.pt, (*sequence).into(), time, wall, Arc::clone(payload));
-            stream.write_rtp(
-                packet.marker(is_video && index + 1 == payloads.len()).nackable(is_video),
-            );
-            *sequence += 1;
-        }
-        payloads.iter().map(|payload| payload.len()).sum()
+    /// Queues a frame for a viewer. `wall` is the moment of `time`, on a clock that both tracks share.
+    pub fn write(&mut self, kind: Kind, time: u64, wall: Instant, payloads: &Payloads) {
+        self.with_sender(|sender| sender.write(kind, time, wall, payloads, now()));
+    }
+
+    /// Names the bitrate of a viewer's stream, from which its pace starts.
+    pub fn expect(&mut self, bps: u64) {
+        self.with_sender(|sender| sender.expect(bps));
+    }
+
+    /// The state of a viewer's link.
+    pub fn downlink(&mut self) -> Downlink {
+        self.with_sender(|sender| sender.downlink(now()))
+    }
+
+    /// Finds out whether a viewer's link carries `bps`, by filling it up.
+    pub fn probe(&mut self, bps: u64) {
+        self.with_sender(|sender| sender.probe(bps, now()));
+    }
+
+    /// Drops the video that waits for a viewer's link. The next frame must be a key frame.
+    pub fn discard_video(&mut self) {
+        self.with_sender(Sender::discard_video);
+    }
+
+    /// Bytes of payload that a viewer was sent since the last call.
+    pub fn take_sent_bytes(&mut self) -> u64 {
+        self.with_sender(Sender::take_sent_bytes)
     }
 
     /// Asks a publisher for a key frame.
     pub fn request_key_frame(&mut self) {
-        for (track, _) in self.tracks.iter().filter(|(track, _)| track.kind == Kind::Video) {
-            if let Some(stream) = self.rtc.direct_api().stream_rx_by_mid(track.mid, track.rid) {
-                // The library asks for retransmissions only with RTX, which OBS does without.
-                stream.suppress_nack(false);
-                stream.request_keyframe(KeyframeRequestKind::Pli);
-            }
+        if let Some(Media { role: Role::Receiver(receiver, ..), .. }) = &mut self.media {
+            receiver.request_key_frame();
+        }
+    }
+
+    /// Whether a publisher's key frame is on its way.
+    #[must_use]
+    pub fn is_receiving_key_frame(&self) -> bool {
+        matches!(&self.media, Some(Media { role: Role::Receiver(receiver, ..), .. })
+            if receiver.is_receiving_key_frame(now()))
+    }
+
+    fn with_sender<T: Default>(&mut self, act: impl FnOnce(&mut Sender) -> T) -> T {
+        match &mut self.media {
+            Some(Media { role: Role::Sender(sender), .. }) => act(sender),
+            _ => T::default(),
         }
     }
 
@@ -225,8 +227,8 @@ impl Connection {
         let _ = self.rtc.close();
         while let Ok(output) = self.rtc.poll_output() {
             match output {
-                Output::Transmit(packet) => self.paths.queue(packet),
-                Output::Event(_) => {}
+                Output::Transmit(packet) if !is_media(&packet.contents) => self.paths.queue(packet),
+                Output::Transmit(_) | Output::Event(_) => {}
                 Output::Timeout(_) => break,
             }
         }
@@ -235,9 +237,10 @@ impl Connection {
 
     fn advance(&mut self) -> Result<(), End> {
         match (now(), &self.pending) {
-            (now, _) if now < self.expires => {
-                Ok(self.rtc.handle_input(str0m::Input::Timeout(now))?)
-            }
+            (now, _) if now < self.expires => match self.rtc_due.take_if(|due| *due <= now) {
+                Some(_) => Ok(self.rtc.handle_input(str0m::Input::Timeout(now))?),
+                None => Ok(()),
+            },
             (_, None) => Err(End::Silent),
             _ if self.paths.is_empty() => {
                 Err(End::Unreached(self.registration.port.local_addr().port()))
@@ -250,6 +253,7 @@ impl Connection {
         match input {
             Input::Packet(packet) => self.receive(packet),
             Input::Change(change, respond) => {
+                self.rtc_due = None;
                 let is_deleted = matches!(change, Change::Delete);
                 let _ = respond.send(self.change(change));
                 if is_deleted { Err(End::Closed) } else { Ok(()) }
@@ -259,6 +263,15 @@ impl Connection {
 
     fn receive(&mut self, Packet { bytes, from, way, at }: Packet) -> Result<(), End> {
         let Some((protocol, local)) = self.paths.local(from, &way) else { return Ok(()) };
+        if is_media(&bytes) {
+            let is_known = self.paths.note(from, way, false, false, &mut self.registration);
+            let media = self.media.as_mut().filter(|_| is_known);
+            if media.and_then(|media| media.receive(bytes, at)) == Some(true) {
+                self.paths.select(protocol, from, at);
+                self.expires = at + SILENCE_TIMEOUT;
+            }
+            return Ok(());
+        }
         let Ok(packet) = Receive::new(protocol, from, local, &bytes) else { return Ok(()) };
         let input = str0m::Input::Receive(at, packet);
         let is_check = is_stun(&bytes);
@@ -269,7 +282,13 @@ impl Connection {
         }
         if self.pending.is_none() {
             self.expires = at + SILENCE_TIMEOUT;
+        } else if !is_check {
+            self.paths.select(protocol, from, at);
         }
+        if is_verified {
+            self.paths.select_checked(protocol, from, at);
+        }
+        self.rtc_due = None;
         Ok(self.rtc.handle_input(input)?)
     }
 
@@ -308,42 +327,49 @@ impl Connection {
         Response { tag: Some(self.tag.clone()), ..Response::new(200, body) }
     }
 
-    fn interpret(&mut self, event: str0m::Event) -> Result<Option<Event>, End> {
-        Ok(match event {
-            str0m::Event::Connected => {
+    /// Takes the library's next output.
+    fn poll_rtc(&mut self) -> Result<Option<Event>, End> {
+        match self.rtc.poll_output()? {
+            // Its RTCP would use the same key and indexes as ours.
+            Output::Transmit(packet) if is_media(&packet.contents) => {}
+            Output::Transmit(packet) => self.paths.queue(packet),
+            Output::Timeout(due) => self.rtc_due = Some(due),
+            Output::Event(str0m::Event::Closed) => return Err(End::Closed),
+            Output::Event(str0m::Event::Connected) if self.media.is_none() => {
+                self.media = Some(self.start_media()?);
                 (self.pending, self.expires) = (None, now() + SILENCE_TIMEOUT);
-                Some(Event::Connected)
+                return Ok(Some(Event::Connected));
             }
-            str0m::Event::Closed => return Err(End::Closed),
-            str0m::Event::MediaData(data) => self.frame(data).map(Event::Frame),
-            str0m::Event::MediaIngressStats(stats) => {
-                let (rtt, loss) = self.quality;
-                self.quality = (stats.rtt.or(rtt), loss.max(stats.loss.unwrap_or(0.0)));
-                None
-            }
-            str0m::Event::PeerStats(stats) if self.pending.is_none() => {
-                let reported = std::mem::take(&mut self.quality.1);
-                let loss = stats.ingress_loss_fraction.unwrap_or(reported);
-                Some(Event::Quality { rtt: self.quality.0.or(stats.rtt), loss })
-            }
-            _ => None,
-        })
+            Output::Event(_) => {}
+        }
+        Ok(None)
     }
 
-    fn frame(&self, data: MediaData) -> Option<Frame> {
-        let is_used =
-            |track: &Track| track.mid == data.mid && (data.rid.is_none() || data.rid == track.rid);
-        let (track, _) = self.tracks.iter().find(|(track, _)| is_used(track))?;
-        Some(Frame {
-            kind: track.kind,
-            time: data.time.numer(),
-            arrived: data.network_time,
-            report: data.last_sender_info.map(|it| (it.rtp_time.numer() as u32, it.ntp_time)),
-            is_key: matches!(data.codec_extra, CodecExtra::H264(it) if it.is_keyframe),
-            follows_loss: !data.contiguous,
-            data: data.data,
-        })
+    fn start_media(&self) -> Result<Media, End> {
+        let srtp = self.keys.get().and_then(Srtp::new);
+        let srtp =
+            srtp.ok_or_else(|| End::Failed("DTLS has agreed on no SRTP profile".to_owned()))?;
+        let role = match self.direction {
+            Direction::Play => {
+                Role::Sender(Box::new(Sender::new(&self.tracks, &self.cname, now())))
+            }
+            Direction::Publish => {
+                let tracks = Vec::from_iter(self.tracks.iter().map(|(track, ..)| *track));
+                let transport_id = tracks.iter().find_map(|track| track.transport_id);
+                Role::receiver(Receiver::new(&tracks, rand::random(), now()), transport_id, now())
+            }
+        };
+        Ok(Media { srtp, role })
     }
+}
+
+/// Takes the sources that the answer names for a track away from the library, which would report on them.
+fn take_sources(rtc: &mut Rtc, track: Track) -> Outgoing {
+    let mut api = rtc.direct_api();
+    let Some(stream) = api.stream_tx_by_mid(track.mid, None) else { return (track, 0, None) };
+    let (ssrc, rtx) = (stream.ssrc(), stream.rtx());
+    api.remove_stream_tx(ssrc);
+    (track, *ssrc, rtx.map(|rtx| *rtx))
 }
 
 impl std::fmt::Debug for Connection {
@@ -359,16 +385,14 @@ fn now() -> Instant {
 
 /// Without the extension for video orientation, phones rotate the frames themselves, as HLS needs them.
 fn config(direction: Direction) -> RtcConfig {
-    let config = crypto::config().set_extension(4, Extension::RtpMid);
+    let config = crypto::config()
+        .set_rtp_mode(true)
+        .set_extension(3, Extension::TransportSequenceNumber)
+        .set_extension(4, Extension::RtpMid);
     match direction {
-        Direction::Play => {
-            config.set_rtp_mode(true).set_rtcp_report_interval_audio(Duration::from_secs(1))
-        }
+        Direction::Play => config,
         Direction::Publish => config
-            .set_extension(3, Extension::TransportSequenceNumber)
             .set_extension(10, Extension::RtpStreamId)
-            .set_extension(11, Extension::RepairedRtpStreamId)
-            .set_reordering_timeout_audio(Some(AUDIO_REORDER))
-            .set_stats_interval(Some(STATS_INTERVAL)),
+            .set_extension(11, Extension::RepairedRtpStreamId),
     }
 }

@@ -12,6 +12,8 @@ use rand::distr::{Alphanumeric, SampleString as _};
 use str0m::config::{CryptoProvider, DtlsCert};
 use str0m::{IceCreds, RtcConfig};
 
+pub(crate) use self::dtls::{AgreedKeys, with_keys};
+
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     Arc::new(CryptoProvider {
         srtp_provider: &Ring,

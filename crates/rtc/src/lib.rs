@@ -1,4 +1,4 @@
-//! WebRTC for WHIP and WHEP, on str0m, which no other crate names.
+//! WebRTC for WHIP and WHEP. str0m, which no other crate names, does SDP, ICE and DTLS; `rtp` carries the media.
 //!
 //! ```text
 //!  offer ─▶ sdp ─▶ Port::answer ─▶ Connection ◀─▶ port (one UDP port, ICE-TCP) ◀─▶ client
@@ -13,17 +13,25 @@ mod connection;
 mod crypto;
 mod error;
 pub mod h264;
+pub mod ice_servers;
 mod port;
+mod rtp;
 mod sdp;
 pub mod signal;
 
-pub use connection::{Connection, Event, Frame};
+pub use connection::{Connection, Event};
 pub use error::{End, Error};
 pub use port::Port;
+#[doc(hidden)]
+pub use rtp::fuzz::exchange;
+pub use rtp::{Downlink, Frame, Probe};
 pub use sdp::{Direction, Offer};
 
 /// Longest RTP payload. With headers and a retransmission, a packet stays below the 1,280 bytes of IPv6.
 pub const MAX_PAYLOAD_BYTES: usize = 1150;
+
+/// The RTP payloads of a frame, shared by all its viewers.
+pub type Payloads = std::sync::Arc<[std::sync::Arc<[u8]>]>;
 
 /// The kind of a track.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

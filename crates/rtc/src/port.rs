@@ -28,8 +28,8 @@ use self::udp::Udp;
 use crate::{Direction, Error, crypto};
 
 /// Sessions of each direction that have not connected yet, in all and from one address. Further offers are refused.
-const MAX_PENDING: usize = 1024;
-const MAX_PENDING_PER_ADDRESS: u32 = 64;
+const MAX_PENDING: usize = 2048;
+const MAX_PENDING_PER_ADDRESS: u32 = 256;
 /// Attempts to find a port that is free for both UDP and TCP.
 const FREE_PORT_ATTEMPTS: usize = 16;
 

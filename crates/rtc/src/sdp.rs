@@ -11,13 +11,15 @@ use std::time::Instant;
 
 use str0m::change::SdpOffer;
 use str0m::format::{Codec, FormatParams};
-use str0m::media::{Frequency, Mid, Pt, Rid};
+use str0m::media::{Frequency, Mid};
 use str0m::{Candidate, IceCreds, Rtc, RtcConfig};
 
 use crate::{Error, Kind};
 
 /// The stream of both tracks in answers. Browsers synchronize only the tracks of one stream.
 const STREAM_ID: &str = "tidewater";
+const TRANSPORT_EXTENSION: &str =
+    "http://www.ietf.org/id/draft-holmer-rmcat-transport-wide-cc-extensions-01";
 
 /// The way of the media.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,10 +44,13 @@ pub struct Offer {
 pub(crate) struct Track {
     pub(crate) kind: Kind,
     pub(crate) mid: Mid,
-    pub(crate) pt: Pt,
-    /// The first layer of simulcast, which is the one that is used.
-    pub(crate) rid: Option<Rid>,
-    rtx: Option<Pt>,
+    pub(crate) pt: u8,
+    /// The payload types of retransmissions, and of audio with redundancy.
+    pub(crate) rtx: Option<u8>,
+    pub(crate) red: Option<u8>,
+    pub(crate) has_nack: bool,
+    /// The id of the header extension with the transport-wide sequence number.
+    pub(crate) transport_id: Option<u8>,
     format: FormatParams,
 }
 
@@ -113,7 +118,14 @@ impl Offer {
                 Kind::Video => (Codec::H264, Frequency::NINETY_KHZ, None),
                 Kind::Audio => (Codec::Opus, Frequency::FORTY_EIGHT_KHZ, Some(2)),
             };
-            config.codec_config().add_config(pt, rtx, codec, rate, channels, format);
+            config.codec_config().add_config(
+                pt.into(),
+                rtx.map(Into::into),
+                codec,
+                rate,
+                channels,
+                format,
+            );
         }
         let mut rtc = config.set_ice_lite(true).build(Instant::now());
         for candidate in candidates {
@@ -128,7 +140,10 @@ impl Offer {
                 "a track is disabled, or its payload types conflict".to_owned(),
             ));
         }
-        Ok((rtc, complete(&answer.to_sdp_string())))
+        let audio = self.tracks.iter().find(|track| track.kind == Kind::Audio);
+        let red = audio.and_then(|track| Some((track.pt, track.red?)));
+        let red = red.filter(|_| self.direction == Direction::Play);
+        Ok((rtc, complete(&answer.to_sdp_string(), red)))
     }
 }
 
@@ -168,14 +183,21 @@ impl Track {
             of_type("a=fmtp:").find(|(_, line)| line.split(';').any(|it| it.trim() == repairs));
         let mid = values("a=mid:").next().filter(|mid| is_id(mid, 16));
         let mid = mid.ok_or_else(|| Error::Malformed("a=mid is missing or invalid".to_owned()))?;
-        let rid =
-            values("a=rid:").filter_map(|line| line.split(' ').next()).find(|rid| is_id(rid, 8));
+        let red = of_type("a=rtpmap:").find(|(_, name)| name.eq_ignore_ascii_case("red/48000/2"));
+        let has_feedback = |wanted| {
+            values("a=rtcp-fb:")
+                .filter_map(|line| line.split_once(' '))
+                .any(|(of, name)| name == wanted && (of == "*" || of.parse() == Ok(pt)))
+        };
+        let transport_id = of_type("a=extmap:").find(|(_, uri)| *uri == TRANSPORT_EXTENSION);
         Ok(Some(Self {
             kind,
             mid: mid.into(),
-            pt: pt.into(),
-            rid: rid.map(Rid::from),
-            rtx: rtx.map(|(pt, _)| pt.into()),
+            pt,
+            rtx: rtx.map(|(pt, _)| pt),
+            red: red.map(|(pt, _)| pt),
+            has_nack: has_feedback("nack"),
+            transport_id: transport_id.map(|(id, _)| id).filter(|id| (1..15).contains(id)),
             format: match kind {
                 Kind::Video => format(pt),
                 Kind::Audio => {
@@ -204,14 +226,27 @@ pub(crate) fn ice_credentials(text: &str) -> Option<IceCreds> {
     })
 }
 
-/// Adds what the library's answers lack.
-fn complete(answer: &str) -> String {
+/// Adds what the library's answers lack. `red` has the payload types of Opus and of its redundancy.
+fn complete(answer: &str, red: Option<(u8, u8)>) -> String {
     let mut text = String::new();
     for line in lines(answer) {
         let _ = match line.split_once("msid:") {
             Some((start, ids)) => {
                 let track = ids.split_once(' ').map_or(ids, |(_, track)| track);
                 write!(text, "{start}msid:{STREAM_ID} {track}\r\n")
+            }
+            None if line.starts_with("m=audio")
+                && let Some((_, red)) = red =>
+            {
+                write!(text, "{line} {red}\r\n")
+            }
+            None if line.contains(" opus/")
+                && let Some((opus, red)) = red =>
+            {
+                write!(
+                    text,
+                    "{line}\r\na=rtpmap:{red} red/48000/2\r\na=fmtp:{red} {opus}/{opus}\r\n"
+                )
             }
             None if line == "a=rtcp-mux" => write!(text, "{line}\r\na=rtcp-mux-only\r\n"),
             None if line.starts_with("a=msid-semantic:") => {

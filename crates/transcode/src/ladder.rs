@@ -39,14 +39,20 @@ impl Rung {
         (self.lines < width.min(height)).then(|| self.scale(width, height))
     }
 
-    /// The rung for players that cannot decode `source`, with width and height; none for plain H.264. It is the largest
-    /// that fits. If none fits, it is the smallest, at the size of the source.
+    /// The rung for players that cannot decode `source`, with width and height; none for plain H.264.
     #[must_use]
     pub fn fallback(ladder: &[Self], source: &Track) -> Option<(Self, (u16, u16))> {
-        let Params::Video { width, height } = source.params else { return None };
         let is_plain = source.codec == Codec::Avc
             && avc::parse(&source.config).is_ok_and(|config| config.rare_format.is_none());
-        let lines = Some(width.min(height) & !1).filter(|lines| *lines > 0 && !is_plain)?;
+        Self::substitute(ladder, source).filter(|_| !is_plain)
+    }
+
+    /// The largest rung that fits `source`, with width and height. If none fits, it is the smallest, at the size of the
+    /// source.
+    #[must_use]
+    pub fn substitute(ladder: &[Self], source: &Track) -> Option<(Self, (u16, u16))> {
+        let Params::Video { width, height } = source.params else { return None };
+        let lines = Some(width.min(height) & !1).filter(|lines| *lines > 0)?;
         let fitting =
             ladder.iter().filter(|rung| rung.lines <= lines).max_by_key(|rung| rung.lines);
         let rung = *fitting.or_else(|| ladder.iter().min_by_key(|rung| rung.lines))?;

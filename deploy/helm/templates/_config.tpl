@@ -20,6 +20,8 @@
 - room.backup_shop_key
 - srt.passphrase
 - srt.play_passphrase
+- webrtc.turn_login
+- webrtc.turn_secret
 - traces.authorization
 {{- end -}}
 

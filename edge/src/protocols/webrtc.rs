@@ -3,8 +3,12 @@
 //! In: offers, and requests to the URLs of sessions. Out: a viewer's session at this edge's media port (`viewer`); all
 //! other requests go to the node that has, or will have, the session.
 
+mod delivery;
 mod hub;
+mod ladder;
 mod packetizer;
+mod pauses;
+mod pilot;
 mod playout;
 mod viewer;
 
@@ -12,9 +16,10 @@ use auth::limits::Operation;
 use base::{Protocol, RoomId};
 use http::header::{
     ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_EXPOSE_HEADERS, ALLOW, CACHE_CONTROL,
-    CONTENT_TYPE, ETAG, IF_MATCH, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE,
+    CONTENT_TYPE, ETAG, IF_MATCH, LINK, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE,
 };
 use http::{HeaderValue, Method, StatusCode};
+use rtc::ice_servers::{self, Login};
 use rtc::signal::DISABLED;
 use tokio_util::task::TaskTracker;
 use transport::websocket;
@@ -33,7 +38,7 @@ const FRAGMENT: &str = "application/trickle-ice-sdpfrag";
 const ENDPOINT_METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, OPTIONS");
 const SESSION_METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, PATCH, DELETE, OPTIONS");
 const EXPOSED: HeaderValue =
-    HeaderValue::from_static("Accept-Patch, Accept-Post, ETag, Location, Retry-After");
+    HeaderValue::from_static("Accept-Patch, Accept-Post, ETag, Link, Location, Retry-After");
 
 /// An endpoint, or one of its sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,8 +96,14 @@ pub(crate) async fn answer(
         app.refuse(Refusal::Unauthorized);
         return reply::foreign();
     }
-    let limits = &app.config.limits;
-    if let Some(reply) = app.charge(Operation::RouteLookup, &[limits.address(caller.peer.ip())]) {
+    // A class shares an address. A viewer's offer is charged as a join at its admission.
+    let operation = match (resource.endpoint.starts_with("/whep/"), caller.method) {
+        (true, &Method::POST) => None,
+        (true, _) => Some(Operation::Join),
+        (false, _) => Some(Operation::RouteLookup),
+    };
+    let account = app.config.limits.address(caller.peer.ip());
+    if let Some(reply) = operation.and_then(|operation| app.charge(operation, &[account])) {
         return reply;
     }
     let room = &resource.room;
@@ -225,5 +236,19 @@ fn reply_of(app: &App, caller: &Caller<'_>, resource: &Resource<'_>, response: R
             .headers_mut()
             .extend(value.and_then(|value| Some((name, HeaderValue::try_from(value).ok()?))));
     }
+    // They include credentials, so only clients that were admitted get them.
+    if status == StatusCode::CREATED {
+        let links =
+            ice_servers(app).into_iter().filter_map(|link| HeaderValue::try_from(link).ok());
+        reply.headers_mut().extend(links.map(|link| (LINK, link)));
+    }
     reply
+}
+
+fn ice_servers(app: &App) -> Vec<String> {
+    let webrtc = &app.config.settings.webrtc;
+    let fixed = webrtc.turn_login.as_ref().and_then(|login| login.reveal().split_once(':'));
+    let secret = webrtc.turn_secret.as_ref().map(|secret| Login::Secret(secret.reveal()));
+    let login = secret.or(fixed.map(|(user, password)| Login::Fixed(user, password)));
+    ice_servers::links(&webrtc.ice_servers, login, base::clock::unix_s())
 }

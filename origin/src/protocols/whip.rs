@@ -4,6 +4,10 @@
 //! room. `frames` turns one into the other.
 
 mod frames;
+mod key_frames;
+mod layers;
+mod order;
+mod simulcast;
 mod sync;
 
 use std::sync::Arc;
@@ -204,11 +208,13 @@ impl Session {
             };
             let metrics = &self.entrance.metrics;
             match event {
-                Ok(Event::Connected) => {}
+                Ok(Event::Connected | Event::PictureLoss) => {}
                 Ok(Event::Frame(frame)) => {
                     last_media = Instant::now();
                     metrics.received_bytes.inc_by(frame.data.len() as u64);
-                    metrics.unrecovered.inc_by(frames.take(frame, &mut packets).into());
+                    metrics
+                        .unrecovered
+                        .inc_by(frames.take(frame, last_media.into_std(), &mut packets).into());
                 }
                 Ok(Event::Quality { .. }) if last_media.elapsed() > SILENT_TIME => {
                     return (
@@ -219,7 +225,10 @@ impl Session {
                 Ok(Event::Quality { rtt, loss }) => packets.push(frames.uplink(rtt, loss)),
                 Err(end) => return ending(&end),
             }
-            if frames.wants_key_frame(Instant::now().into_std()) {
+            if frames
+                .key_frames
+                .is_due(Instant::now().into_std(), self.connection.is_receiving_key_frame())
+            {
                 self.connection.request_key_frame();
             }
             for packet in packets.drain(..) {

@@ -6,10 +6,12 @@
 //! of the source's track, the next job begins with its first frame.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use cluster::Client;
 use futures_util::future::join_all;
+use media::feed::Read;
 use media::manifest::{RENDITIONS_SINCE, Status};
 use media::rendition::Transcoded;
 use media::track::{Track, TrackId};
@@ -18,6 +20,7 @@ use prometheus::{IntCounter, Registry};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument as _, info, info_span, warn};
 use transcode::{Job, Rung, Start};
+use wire::audience::Protocol;
 use wire::control::{Record, RecordKind, RecordValue};
 use wire::{Links, NodeId, Rendition};
 
@@ -34,6 +37,9 @@ const LINGER: Duration = Duration::from_secs(60);
 
 /// Time after which a job that fails is replaced without a pause.
 const PROVEN: Duration = Duration::from_secs(5);
+
+/// Frames after a key frame, audio included, among which B-frames are looked for.
+const PROBED_FRAMES: usize = 64;
 
 /// Assumed for the rate control of a source without a steady frame rate.
 const USUAL_FRAME_RATE_MILLI: u32 = 30_000;
@@ -94,7 +100,8 @@ impl Transcoding {
         let ladder = &ladder;
         let tasks = ladder.iter().map(|&rung| {
             let span = info_span!("transcode", room = %room.id(), rendition = rung.name());
-            Task { transcoding: self, room, records: &records, ladder, rung, name: rung.name() }
+            let (name, is_for_webrtc) = (rung.name(), AtomicBool::new(false));
+            Task { transcoding: self, room, records: &records, ladder, rung, name, is_for_webrtc }
                 .run()
                 .instrument(span)
         });
@@ -111,6 +118,8 @@ struct Task<'a> {
     ladder: &'a [Rung],
     rung: Rung,
     name: String,
+    /// Whether WebRTC viewers have needed a rendition without B-frames since this one was last idle.
+    is_for_webrtc: AtomicBool,
 }
 
 impl Task<'_> {
@@ -121,7 +130,8 @@ impl Task<'_> {
             self.room.feed().announced().renditions().listed().any(|it| it.name == self.name);
         loop {
             let is_inherited = std::mem::take(&mut is_inherited);
-            if self.switch().unwrap_or_else(|| is_inherited || self.has_demand()) {
+            self.is_for_webrtc.store(false, Relaxed);
+            if self.switch().unwrap_or(self.has_demand() || is_inherited) {
                 tokio::select! {
                     () = self.transcode(&status, is_inherited.then_some(0)) => {}
                     () = self.unwanted() => {}
@@ -143,10 +153,15 @@ impl Task<'_> {
     fn has_demand(&self) -> bool {
         let viewers = self.room.audience_tracker().count();
         let settings = Arc::clone(&self.transcoding.settings.borrow());
+        let needs_substitute = viewers > 0 && settings.webrtc.adapt && self.fails_over_webrtc();
+        self.is_for_webrtc.fetch_or(needs_substitute, Relaxed);
         let is_fallback = || {
             let manifest = self.room.feed().manifest();
             let source = manifest.config().and_then(|config| config.track(TrackId::Video));
-            source.is_some_and(|source| self.fallback_size(source).is_some())
+            source.is_some_and(|source| {
+                self.fallback_size(source).is_some()
+                    && (needs_substitute || Rung::fallback(self.ladder, source).is_some())
+            })
         };
         viewers >= u64::from(*settings.transcode.viewers)
             || viewers > 0 && settings.transcode.fallback && is_fallback()
@@ -154,9 +169,25 @@ impl Task<'_> {
             || Target::wants(&self.records.borrow(), &self.name)
     }
 
+    /// Whether the room has WebRTC viewers, and B-frames, which they cannot decode.
+    fn fails_over_webrtc(&self) -> bool {
+        let (groups, feed) = (self.room.audience_tracker().viewers().groups, self.room.feed());
+        let cursor = feed.cursor(media::feed::Start::LatestKey);
+        let cursor =
+            cursor.filter(|_| groups.iter().any(|(_, it)| it.protocol == Protocol::WEBRTC));
+        let Some(Read::Frames(frames)) = cursor.map(|mut it| feed.read(&mut it, PROBED_FRAMES))
+        else {
+            return false;
+        };
+        let video = frames.iter().map(|it| &it.frame).filter(|it| it.track == TrackId::Video);
+        !video.is_sorted_by_key(|frame| frame.dts.saturating_add_signed(frame.cts.into()))
+    }
+
     /// The size of this rendition, if it serves the players that cannot decode `source`.
     fn fallback_size(&self, source: &Track) -> Option<(u16, u16)> {
-        let (rung, size) = Rung::fallback(self.ladder, source)?;
+        let choose =
+            if self.is_for_webrtc.load(Relaxed) { Rung::substitute } else { Rung::fallback };
+        let (rung, size) = choose(self.ladder, source)?;
         (rung == self.rung).then_some(size)
     }
 
@@ -231,7 +262,8 @@ impl Task<'_> {
         let audio_bps = manifest.renditions().audio.unwrap_or_default().peak_bps;
         let source_kbps = manifest.header().bandwidth_bps.saturating_sub(audio_bps) / 1000;
         let ((width, height), kbps) = match self.fallback_size(source) {
-            Some(size) => (size, self.rung.kbps),
+            Some(size) if Rung::fallback(self.ladder, source).is_some() => (size, self.rung.kbps),
+            Some(size) => (size, self.rung.kbps_for(source, source_kbps)),
             None => (self.rung.size_for(source)?, self.rung.kbps_for(source, source_kbps)),
         };
         let frame_rate_milli = manifest.header().frame_rate_milli.unwrap_or(USUAL_FRAME_RATE_MILLI);

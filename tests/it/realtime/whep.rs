@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
+use futures_util::future::try_join_all;
 use netlab::Conditions;
+use netlab::relay::CLIENT;
 use rtc::Kind;
+use rtc::client::Player;
 use serde_json::{Value, json};
 use testkit::{PATIENCE, addr, eventually, http, json_server, tool};
 use tokio::net::UdpSocket;
@@ -104,7 +107,8 @@ async fn token_and_webhook_decide_and_revocation_ends_the_session() -> Result<()
 #[ignore = "needs ffmpeg"]
 async fn b_frames_and_unconverted_audio_are_refused_by_name() -> Result<()> {
     let data = tempfile::tempdir()?;
-    let (node, ready) = dev(data.path(), &["webrtc.convert_audio=false"]).await?;
+    let (node, ready) =
+        dev(data.path(), &["webrtc.convert_audio=false", "webrtc.adapt=false"]).await?;
     for (name, options, reason) in
         [("b", "-c:v libx264 -preset veryfast -an", "B-frames"), ("a", H264, "Opus")]
     {
@@ -115,6 +119,63 @@ async fn b_frames_and_unconverted_audio_are_refused_by_name() -> Result<()> {
             (response.status == 422 && response.text().contains(reason)).then_some(())
         })
         .await?;
+    }
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
+async fn first_viewer_of_b_frames_starts_a_rendition_and_adapts_down_to_audio() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let relay = SocketAddr::from((addr::fresh(), 8189));
+    let advertise = format!("webrtc.advertise={relay}");
+    let (node, ready) = dev(data.path(), &[&advertise, "transcode.ladder=180p@900k"]).await?;
+    let wide = Conditions::round_trip_ms(40);
+    let link = wan::before(ready.webrtc.context("a port")?, relay, wide)?;
+    let options = "-vf noise=alls=40:allf=t -c:v libx264 -preset superfast -b:v 1M";
+    let _pushing = push_srt(ready.srt.context("SRT")?, "streamid=live/c", options)?;
+    let mut viewer = Viewer::join(ready.http[0], "/whep/live/c").await?;
+    viewer.watch(50).await?;
+    link.network.set("server", CLIENT, wide.mbit(0.3));
+    let audio_alone = async {
+        let mut packets = 0;
+        while packets < 100 {
+            packets = if viewer.player.next().await?.kind == Kind::Audio { packets + 1 } else { 0 };
+        }
+        anyhow::Ok(())
+    };
+    timeout(PATIENCE, audio_alone).await.context("the video goes on")??;
+    link.network.set("server", CLIENT, wide);
+    // A probe repeats one packet, which ends no frame.
+    viewer.watch(50).await?;
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
+async fn class_behind_one_address_joins_at_once_and_again() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let settings = ["http.trusted_proxies=127.0.0.0/8", "limits.questions_per_address=300"];
+    let (node, ready) = dev(data.path(), &settings).await?;
+    let (edge, school) = (ready.http[0], ("x-forwarded-for", "203.0.113.7"));
+    let _pushing = push_srt(ready.srt.context("SRT")?, "streamid=live/c", H264)?;
+    Viewer::join(edge, "/whep/live/c").await?;
+    let offer = Player::offer(&[Kind::Video, Kind::Audio]).1;
+    let join = async |_| {
+        let headers = [("content-type", "application/sdp"), school];
+        let response =
+            http::send(edge, "POST", "/whep/live/c", &headers, offer.clone().into()).await?;
+        ensure!(response.status == 201, "{}: {}", response.status, response.text());
+        Ok(response.header("location").to_owned())
+    };
+    // A session that has not connected also ends by itself.
+    let leave = async |session: String| {
+        let status = http::request(edge, "DELETE", &session, &[school]).await?.status;
+        ensure!(matches!(status, 200 | 404), "{status}");
+        Ok(())
+    };
+    for _ in 0..2 {
+        try_join_all(try_join_all((0..200).map(join)).await?.into_iter().map(leave)).await?;
     }
     node.kill().await
 }

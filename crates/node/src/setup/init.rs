@@ -65,6 +65,7 @@ fn add_listeners(draft: &mut Draft, given: &Config, advertise: &str) {
         SocketAddr::new(http.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), 8189),
     );
     draft.default_to("webrtc.convert_audio", true);
+    draft.default_to("webrtc.adapt", true);
     draft.default_to("transcode.open_gop", true);
     draft.default_to("http.congestion_control", "bbr");
     draft.default_to("pages.protocol", "auto");

@@ -1,8 +1,8 @@
 //! The addresses that a session's client has proved to be its own, and the packets on their way to them.
 
-use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
 
 use str0m::Candidate;
 use str0m::net::{Protocol, Transmit};
@@ -14,14 +14,12 @@ use crate::port::{Registration, Way, is_stun};
 const MAX_PATHS: usize = 8;
 /// Paths over a session's life. The library keeps a candidate for each, so further ones are ignored.
 const MAX_PATHS_EVER: usize = 256;
-/// Packets that wait for the UDP socket; over it the oldest is dropped.
-const MAX_QUEUED: usize = 2048;
+/// Calls that wait for the UDP socket; over it the oldest is dropped.
+const MAX_QUEUED: usize = 512;
 /// Bytes of one call with segmentation offload, which is one datagram to the kernel.
 const MAX_BATCH_BYTES: usize = 60_000;
-
-thread_local! {
-    static BATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-}
+/// Silence of the path in use after which a check from another one takes the media there.
+const ABANDONED_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Paths {
@@ -31,20 +29,37 @@ pub(super) struct Paths {
     added: usize,
     /// The local address of the last check. Its response must come from there, wherever the media does.
     checked_at: Option<IpAddr>,
-    queued: VecDeque<Datagram>,
+    /// The path of the media, and when the client last showed that it is there.
+    selected: Option<(Protocol, SocketAddr, Instant)>,
+    had_outage: bool,
+    queued: VecDeque<Batch>,
+    /// Datagrams that one call can send.
+    max_segments: usize,
 }
 
+/// Datagrams of one length. Only the last may be shorter.
 #[derive(Debug)]
-struct Datagram {
+struct Batch {
     to: SocketAddr,
     from: Option<IpAddr>,
+    length: usize,
     bytes: Vec<u8>,
 }
 
 impl Paths {
-    pub(super) fn new(candidates: &[Candidate]) -> Self {
+    pub(super) fn new(candidates: &[Candidate], udp: &Udp) -> Self {
         let candidates = candidates.iter().map(|it| (it.proto(), it.addr())).collect();
-        Self { candidates, known: Vec::new(), added: 0, checked_at: None, queued: VecDeque::new() }
+        let (known, queued, max_segments) = (Vec::new(), VecDeque::new(), udp.max_segments());
+        Self {
+            candidates,
+            known,
+            added: 0,
+            checked_at: None,
+            selected: None,
+            had_outage: false,
+            queued,
+            max_segments,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -99,50 +114,79 @@ impl Paths {
             .rposition(|(known, way)| *known == address && protocol_of(way) == protocol)
     }
 
-    /// Hands a packet to its TCP connection, or keeps it for [`Self::flush`].
-    pub(super) fn queue(&mut self, packet: Transmit) {
-        let Some(at) = self.position(packet.proto, packet.destination) else { return };
-        let bytes = Vec::from(packet.contents);
-        match &self.known[at].1 {
-            Way::Tcp(None) => {}
-            Way::Tcp(Some(writer)) => drop(writer.try_send(bytes)),
-            Way::Udp(local) => {
-                let from = if is_stun(&bytes) { self.checked_at } else { *local };
-                if self.queued.len() == MAX_QUEUED {
-                    self.queued.pop_front();
-                }
-                self.queued.push_back(Datagram { to: packet.destination, from, bytes });
-            }
+    /// Whether the media has gone to a dead path for a while, and has left it since the last call.
+    pub(super) fn take_outage(&mut self) -> bool {
+        std::mem::take(&mut self.had_outage)
+    }
+
+    /// Sends the media to a path on which the client has sent some.
+    pub(super) fn select(&mut self, protocol: Protocol, address: SocketAddr, at: Instant) {
+        let is_dead = |(_, old, heard)| old != address && at > heard + ABANDONED_AFTER;
+        self.had_outage |= self.selected.is_some_and(is_dead);
+        self.selected = Some((protocol, address, at));
+    }
+
+    /// The same for a verified check, unless the path in use is alive: clients also check paths that they do not use.
+    pub(super) fn select_checked(&mut self, protocol: Protocol, address: SocketAddr, at: Instant) {
+        if self.selected.is_some_and(|(.., heard)| at > heard + ABANDONED_AFTER) {
+            self.select(protocol, address, at);
         }
     }
 
-    /// Sends the queued datagrams, those of one length together. Returns false if the socket is full.
-    pub(super) fn flush(&mut self, udp: &Udp) -> bool {
-        while let Some(Datagram { to, from, bytes: first }) = self.queued.front() {
-            let (length, mut count) = (first.len(), 0);
-            let is_sent = BATCH.with_borrow_mut(|batch| {
-                batch.clear();
-                for next in
-                    self.queued.iter().take(udp.max_segments().min(MAX_BATCH_BYTES / length.max(1)))
-                {
-                    // Only the last segment may be shorter.
-                    if (next.to, next.from) != (*to, *from)
-                        || next.bytes.len() > length
-                        || batch.len() != count * length
-                    {
-                        break;
-                    }
-                    batch.extend_from_slice(&next.bytes);
-                    count += 1;
-                }
-                udp.try_send(*to, *from, batch, length)
-            });
-            if !is_sent {
-                return false;
-            }
-            self.queued.drain(..count.max(1));
+    /// Hands a packet of the library to its TCP connection, or keeps it for [`Self::flush`].
+    pub(super) fn queue(&mut self, Transmit { proto, destination, contents, .. }: Transmit) {
+        let fill = |out: &mut Vec<u8>| out.extend_from_slice(&contents);
+        self.queue_to(proto, destination, is_stun(&contents), contents.len(), fill);
+    }
+
+    /// The same for a packet of media with this length, which `fill` appends.
+    pub(super) fn queue_media(&mut self, length: usize, fill: impl FnOnce(&mut Vec<u8>)) {
+        if let Some((protocol, to, _)) = self.selected {
+            self.queue_to(protocol, to, false, length, fill);
         }
-        true
+    }
+
+    fn queue_to(
+        &mut self,
+        protocol: Protocol,
+        to: SocketAddr,
+        is_check: bool,
+        length: usize,
+        fill: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let from = match self.position(protocol, to).map(|at| &self.known[at].1) {
+            Some(Way::Udp(_)) if is_check => self.checked_at,
+            Some(Way::Udp(local)) => *local,
+            Some(Way::Tcp(Some(writer))) => {
+                let mut bytes = Vec::with_capacity(length);
+                fill(&mut bytes);
+                return drop(writer.try_send(bytes));
+            }
+            Some(Way::Tcp(None)) | None => return,
+        };
+        let has_room = |batch: &&mut Batch| {
+            let most = MAX_BATCH_BYTES.min(batch.length * self.max_segments);
+            (batch.to, batch.from) == (to, from)
+                && length <= batch.length
+                && batch.bytes.len().is_multiple_of(batch.length)
+                && batch.bytes.len() + length <= most
+        };
+        if let Some(batch) = self.queued.back_mut().filter(has_room) {
+            return fill(&mut batch.bytes);
+        }
+        if self.queued.len() == MAX_QUEUED {
+            self.queued.pop_front();
+        }
+        let mut bytes = Vec::with_capacity(length);
+        fill(&mut bytes);
+        self.queued.push_back(Batch { to, from, length, bytes });
+    }
+
+    /// Sends the queued datagrams. Returns false if the socket is full.
+    pub(super) fn flush(&mut self, udp: &Udp) -> bool {
+        let send = |it: &mut Batch| udp.try_send(it.to, it.from, &it.bytes, it.length);
+        while self.queued.pop_front_if(send).is_some() {}
+        self.queued.is_empty()
     }
 }
 

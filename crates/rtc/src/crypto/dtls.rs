@@ -1,26 +1,46 @@
 //! DTLS 1.2 by dimpl, as str0m drives it.
 
-use std::sync::{Arc, LazyLock};
+use std::cell::RefCell;
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
-use dimpl::{Config, Dtls};
+use dimpl::{Config, Dtls, SrtpProfile};
 use str0m::crypto::CryptoError;
 use str0m::crypto::dtls::{
     DtlsCert, DtlsImplError, DtlsInstance, DtlsOutput, DtlsProvider, DtlsVersion, ProtocolVersion,
 };
 
 use super::{Ring, primitives};
+use crate::rtp::srtp::{Keys, Profile};
 
-/// First retransmission of a flight. The default of a second would be the time to the first frame after one loss.
-const FIRST_RETRY: Duration = Duration::from_millis(200);
+/// Shared, because building one runs the library's self-test of the primitives.
+///
+/// For viewers, the default of a second would be the time to the first frame after one loss.
+static PLAYING: LazyLock<Arc<Config>> = LazyLock::new(|| config(Duration::from_millis(200)));
+/// A needless retransmission that reaches ffmpeg after its handshake makes it block before each frame.
+static PUBLISHING: LazyLock<Arc<Config>> = LazyLock::new(|| config(Duration::from_secs(1)));
 
-/// Shared, because building it runs the library's self-test of the primitives.
-static CONFIG: LazyLock<Arc<Config>> = LazyLock::new(|| {
+fn config(first_retry: Duration) -> Arc<Config> {
     let builder = Config::builder().with_crypto_provider(primitives::provider());
     // ICE has shown that the client receives at its address, which is all that a cookie would.
-    let builder = builder.use_server_cookie(false).flight_start_rto(FIRST_RETRY).flight_retries(6);
+    let builder = builder.use_server_cookie(false).flight_start_rto(first_retry).flight_retries(6);
     Arc::new(builder.build().expect("the primitives pass the self-test"))
-});
+}
+
+/// The SRTP keys of a handshake, once it has them.
+pub(crate) type AgreedKeys = Arc<OnceLock<Keys>>;
+
+thread_local! {
+    /// For the handshake that is being created. The library's factory takes no argument of ours.
+    static NEXT: RefCell<(AgreedKeys, bool)> = RefCell::default();
+}
+
+/// Runs `create`, and also returns the keys of the peer connection that it creates.
+pub(crate) fn with_keys<T>(is_publisher: bool, create: impl FnOnce() -> T) -> (T, AgreedKeys) {
+    let keys = AgreedKeys::default();
+    NEXT.set((Arc::clone(&keys), is_publisher));
+    (create(), keys)
+}
 
 impl DtlsProvider for Ring {
     fn generate_certificate(&self) -> Option<DtlsCert> {
@@ -34,11 +54,13 @@ impl DtlsProvider for Ring {
         _: DtlsVersion,
         _: Option<usize>,
     ) -> Result<Box<dyn DtlsInstance>, CryptoError> {
-        Ok(Box::new(Session(Dtls::new_12(Arc::clone(&CONFIG), certificate.clone(), now))))
+        let (keys, is_publisher) = NEXT.take();
+        let config = Arc::clone(if is_publisher { &PUBLISHING } else { &PLAYING });
+        Ok(Box::new(Session(Dtls::new_12(config, certificate.clone(), now), keys)))
     }
 }
 
-struct Session(Dtls);
+struct Session(Dtls, AgreedKeys);
 
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -56,7 +78,18 @@ impl DtlsInstance for Session {
     }
 
     fn poll_output<'a>(&mut self, buffer: &'a mut [u8]) -> DtlsOutput<'a> {
-        self.0.poll_output(buffer)
+        let output = self.0.poll_output(buffer);
+        if let DtlsOutput::KeyingMaterial(material, profile) = &output {
+            let profile = match profile {
+                SrtpProfile::AES128_CM_SHA1_80 => Profile::Aes128CmSha1,
+                SrtpProfile::AEAD_AES_128_GCM => Profile::Aes128Gcm,
+                SrtpProfile::AEAD_AES_256_GCM => Profile::Aes256Gcm,
+                _ => return output,
+            };
+            let (material, is_client) = (material.to_vec(), self.0.is_active());
+            self.1.get_or_init(|| Keys { profile, material, is_client });
+        }
+        output
     }
 
     fn handle_timeout(&mut self, now: Instant) -> Result<(), DtlsImplError> {

@@ -40,6 +40,12 @@ a=rtpmap:103 rtx/90000
 a=fmtp:103 apt=102
 ";
 
+/// The audio and the video of [`OFFER`], with congestion feedback.
+pub(crate) fn tracks() -> Vec<Track> {
+    let offer = OFFER.replace("a=rtcp-mux", &format!("a=extmap:3 {TRANSPORT_EXTENSION}"));
+    Offer::parse(&offer, Direction::Play).unwrap().tracks
+}
+
 fn answer(offer: &str, direction: Direction) -> Result<String, Error> {
     let candidate = Candidate::host("192.0.2.1:8189".parse().unwrap(), "udp").unwrap();
     Ok(Offer::parse(offer, direction)?.accept(crypto::config(), &[candidate])?.1)
@@ -61,6 +67,14 @@ fn answer_has_h264_and_stereo_opus_in_one_stream() {
         assert_eq!(answer.matches(part).count(), count, "{part} in {answer}");
     }
     assert!(answer.contains("192.0.2.1 8189 typ host"), "{answer}");
+}
+
+#[test]
+fn redundant_audio_is_agreed_with_viewers_only() {
+    let offer = OFFER.replace("0 111", "111 63").replace("0 PCMU/8000", "63 red/48000/2");
+    let played = answer(&offer, Direction::Play).unwrap();
+    assert!(played.contains("SAVPF 111 63\r\n") && played.contains("a=fmtp:63 111/111\r\n"));
+    assert!(!answer(&offer, Direction::Publish).unwrap().contains("red/"));
 }
 
 #[test]

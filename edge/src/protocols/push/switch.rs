@@ -239,7 +239,7 @@ impl std::fmt::Debug for Switcher {
 }
 
 /// The feed of the rendition with this name, if it is a name.
-fn feed_of(stream: &Viewing, name: &str) -> Option<FeedId> {
+pub(crate) fn feed_of(stream: &Viewing, name: &str) -> Option<FeedId> {
     let rendition = if name == Playlist::MAIN.name { None } else { Some(Rendition::new(name)?) };
     Some(FeedId { room: stream.id().room.clone(), rendition })
 }

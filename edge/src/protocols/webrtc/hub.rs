@@ -9,6 +9,7 @@ use std::time::Duration;
 use media::feed::{Cursor, Feed, Read, Start};
 use media::track::Tracks;
 use parking_lot::Mutex;
+use rtc::Kind;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -16,11 +17,11 @@ use wire::FeedId;
 use wire::webrtc::Opus;
 
 use super::packetizer::{Packetizer, State, Track, Unit};
-use super::playout::Playout;
+use super::playout::{Units, Video};
 use crate::room::{Source, Viewing};
 use crate::session::ViewError;
 
-/// Units that wait for the slowest viewer, about 3 s. It then skips to the next key frame.
+/// Units of a track that wait for the slowest viewer, about 4 s. It then skips to the next key frame.
 const QUEUE_UNITS: usize = 256;
 /// Frames of one read of the feed.
 const READ_FRAMES: usize = 64;
@@ -36,13 +37,15 @@ pub(super) struct Wanted {
 
 pub(super) struct Hub {
     shared: Arc<Shared>,
+    rendition: String,
     _task: AbortOnDropHandle<()>,
 }
 
 struct Shared {
     /// Held while a unit is sent, so that a newcomer's GOP and queue fit together.
     packetizer: Mutex<Packetizer>,
-    units: broadcast::Sender<Arc<Unit>>,
+    video: broadcast::Sender<Arc<Unit>>,
+    audio: broadcast::Sender<Arc<Unit>>,
     state: watch::Sender<State>,
     /// Whether any viewer has asked for audio.
     wants_audio: watch::Sender<bool>,
@@ -55,7 +58,8 @@ impl Hub {
         slot.upgrade().unwrap_or_else(|| {
             let shared = Arc::new(Shared {
                 packetizer: Mutex::new(Packetizer::new(room.tracks() == Tracks::All)),
-                units: broadcast::Sender::new(QUEUE_UNITS),
+                video: broadcast::Sender::new(QUEUE_UNITS),
+                audio: broadcast::Sender::new(QUEUE_UNITS),
                 state: watch::Sender::default(),
                 wants_audio: watch::Sender::default(),
             });
@@ -64,7 +68,9 @@ impl Hub {
                 _ => room.id().clone(),
             };
             let run = Arc::clone(&shared).run(room.feed().clone(), id, Arc::clone(source));
-            let hub = Arc::new(Self { shared, _task: AbortOnDropHandle::new(tokio::spawn(run)) });
+            let (rendition, _task) =
+                (room.rendition().to_owned(), AbortOnDropHandle::new(tokio::spawn(run)));
+            let hub = Arc::new(Self { shared, rendition, _task });
             *slot = Arc::downgrade(&hub);
             hub
         })
@@ -86,6 +92,12 @@ impl Hub {
         verdict.unwrap_or(Err(ViewError::Ended))
     }
 
+    /// The same for the audio alone, which may be missing.
+    pub(super) async fn playable_without_video(&self, wanted: Wanted) -> Result<(), ViewError> {
+        let has_audio = wanted.audio && self.shared.state.borrow().audio != Track::Absent;
+        if has_audio { self.playable(Wanted { video: false, audio: true }).await } else { Ok(()) }
+    }
+
     /// Resolves when the stream has ended, or its video has become unplayable. Audio that fails may return.
     pub(super) async fn ended(&self, wanted: Wanted) {
         let is_over = |state: &State| {
@@ -94,11 +106,31 @@ impl Hub {
         let _ = self.shared.state.subscribe().wait_for(is_over).await;
     }
 
-    /// The current GOP, and all that follows.
-    pub(super) fn join(&self, wanted: Wanted) -> Playout {
+    /// Whether its video has ended or become unplayable.
+    pub(super) fn is_over(&self) -> bool {
+        let state = self.shared.state.borrow();
+        state.has_ended || matches!(state.video, Track::Unplayable(_))
+    }
+
+    pub(super) fn rendition(&self) -> &str {
+        &self.rendition
+    }
+
+    pub(super) fn has_video(&self, wanted: Wanted) -> bool {
+        wanted.video && self.shared.state.borrow().video == Track::Playable
+    }
+
+    pub(super) fn has_audio(&self, wanted: Wanted) -> bool {
+        wanted.audio && self.shared.state.borrow().audio == Track::Playable
+    }
+
+    pub(super) fn video(&self) -> Video {
         let packetizer = self.shared.packetizer.lock();
-        let gop = if wanted.video { packetizer.gop() } else { &[] };
-        Playout::new(gop, self.shared.units.subscribe(), Instant::now())
+        Video { gop: packetizer.gop().to_vec(), units: self.shared.video.subscribe() }
+    }
+
+    pub(super) fn audio(&self) -> Units {
+        self.shared.audio.subscribe()
     }
 }
 
@@ -178,7 +210,7 @@ impl Shared {
     fn update(&self, take: impl FnOnce(&mut Packetizer, std::time::Instant) -> Option<Arc<Unit>>) {
         let mut packetizer = self.packetizer.lock();
         if let Some(unit) = take(&mut packetizer, Instant::now().into_std()) {
-            let _ = self.units.send(unit);
+            let _ = if unit.kind == Kind::Video { &self.video } else { &self.audio }.send(unit);
         }
         let next = packetizer.state();
         self.state.send_if_modified(|state| {

@@ -1,5 +1,6 @@
 //! Turns a room's frames into RTP payloads, and finds out whether WebRTC can carry them. Pure.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,12 +10,15 @@ use media::feed::Timed;
 use media::frame::Frame;
 use media::manifest::Config;
 use media::track::{Params, TrackId};
-use rtc::Kind;
+use rtc::{Kind, Payloads};
 use wire::webrtc::Opus;
 
 /// The GOP that is kept for newcomers. With a longer one they wait for the next key frame.
 const MAX_GOP_BYTES: usize = 8 << 20;
 const MAX_GOP_FRAMES: usize = 600;
+/// Ticks over which the bitrate is measured, and the fewest that it is divided by.
+const RATE_TICKS: u64 = 4 * 90_000;
+const MIN_RATE_TICKS: u64 = 90_000;
 /// Frames in order after which a stream with composition offsets is taken to have no B-frames.
 const ORDERED_FRAMES: u32 = 8;
 /// Samples by which audio may go back as a repetition. More is a new timeline, from a home that lacks the past.
@@ -30,7 +34,9 @@ pub(super) struct Unit {
     /// The moment of `time`, on one clock for both tracks, and never in the future.
     pub(super) wall: Instant,
     pub(super) is_key: bool,
-    pub(super) payloads: Vec<Arc<[u8]>>,
+    pub(super) payloads: Payloads,
+    /// The bitrate of the video up to this frame; 0 for audio.
+    pub(super) stream_bps: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,6 +71,8 @@ pub(super) struct Packetizer {
     ordered_frames: u32,
     gop: Vec<Arc<Unit>>,
     gop_bytes: usize,
+    /// The times and sizes of the last seconds of video.
+    recent: VecDeque<(u64, usize)>,
     /// A moment, and the time in the room then.
     anchor: Option<(Instant, Duration)>,
 }
@@ -156,8 +164,9 @@ impl Packetizer {
         }
         let payloads = rtc::h264::payloads(nal_units(&frame.payload, 4).flatten());
         let (kind, is_key) = (Kind::Video, frame.key);
-        let unit =
-            Arc::new(Unit { kind, time, wall: self.wall(kind, time, now), is_key, payloads });
+        let (wall, stream_bps) =
+            (self.wall(kind, time, now), self.measure(time, frame.payload.len()));
+        let unit = Arc::new(Unit { kind, time, wall, is_key, payloads, stream_bps });
         self.gop_bytes = frame.payload.len() + if is_key { 0 } else { self.gop_bytes };
         let fits = self.gop_bytes <= MAX_GOP_BYTES
             && (is_key || (1..MAX_GOP_FRAMES).contains(&self.gop.len()));
@@ -168,6 +177,17 @@ impl Packetizer {
         Some(unit)
     }
 
+    fn measure(&mut self, time: u64, bytes: usize) -> u64 {
+        let is_old =
+            |(at, _): &mut (u64, usize)| time.checked_sub(*at).is_none_or(|age| age >= RATE_TICKS);
+        while self.recent.pop_front_if(is_old).is_some() {}
+        self.recent.truncate(MAX_GOP_FRAMES);
+        self.recent.push_back((time, bytes));
+        let ticks = time - self.recent[0].0;
+        let bytes: usize = self.recent.iter().map(|(_, bytes)| bytes).sum();
+        bytes as u64 * 8 * 90_000 / ticks.max(MIN_RATE_TICKS)
+    }
+
     fn audio(&mut self, time: u64, packet: &[u8], now: Instant) -> Option<Arc<Unit>> {
         // A new home or a new conversion repeats packets.
         let is_repeated =
@@ -176,13 +196,14 @@ impl Packetizer {
             return None;
         }
         self.last_audio = Some(time);
-        let (kind, payloads) = (Kind::Audio, vec![packet.into()]);
+        let (kind, payloads) = (Kind::Audio, [packet.into()].into());
         Some(Arc::new(Unit {
             kind,
             time,
             wall: self.wall(kind, time, now),
             is_key: false,
             payloads,
+            stream_bps: 0,
         }))
     }
 

@@ -1,25 +1,19 @@
-//! One WHEP viewer: its admission, and the task that sends it the room's packets.
+//! The admission of a WHEP viewer.
 
 use std::sync::Arc;
 
-use base::Rendition;
-use futures_util::FutureExt as _;
-use media::codec::Codec;
 use media::manifest::Status;
-use rtc::{Connection, Direction, End, Event, Kind, Offer, Port};
+use rtc::{Direction, End, Kind, Offer, Port};
 use tokio_util::task::TaskTracker;
-use transport::signal::Signal;
 use wire::webrtc::Response;
 
+use super::delivery::Delivery;
 use super::hub::{Hub, Wanted};
-use super::playout::Playout;
+use super::ladder::{self, Ladder};
 use crate::http::{App, Caller};
 use crate::metrics::{Metrics, Refusal};
 use crate::room::Viewing;
 use crate::session::{Content, ViewError, ViewRequest, ViewerSession};
-
-/// Frames that are written before their packets are sent. Audio often arrives in bursts, which then share system calls.
-const BATCH_UNITS: usize = 16;
 
 /// Admits a viewer and starts its session. Returns the response to its offer, with the session's id.
 pub(super) async fn start(
@@ -48,12 +42,20 @@ pub(super) async fn start(
     };
     let slot = app.sessions.connection(peer.ip())?;
     let (session, hub) = admit(app, caller, request, wanted).await?;
+    // It was admitted for a rendition that has yet to start.
+    let is_waiting = wanted.video && hub.is_over();
+    let adapts = app.config.settings.webrtc.adapt && (is_waiting || hub.has_video(wanted));
+    let ladder = app.rooms.view_open(&room.clone().into()).filter(|_| adapts).map(|stream| {
+        let top = (!is_waiting).then(|| hub.rendition());
+        Ladder::new(Arc::clone(&app.rooms), stream, top, hub.has_audio(wanted))
+    });
+    let wanted = Wanted { video: wanted.video && !(is_waiting && ladder.is_some()), ..wanted };
     connection.restart_timeout();
     let (metrics, path) = (Arc::clone(&app.metrics), format!("/whep/{room}"));
-    let session = Arc::new(session.holding(slot));
+    let mut delivery = Delivery::new(connection, session.holding(slot), hub, wanted, ladder);
     tasks.spawn(async move {
-        let end = serve(&mut connection, &session, &hub, wanted).await;
-        connection.close();
+        let end = delivery.run().await;
+        delivery.connection.close();
         end.iter().for_each(|end| note(&metrics, peer, &path, end));
     });
     let node = app.config.node.as_deref().unwrap_or_default();
@@ -61,7 +63,8 @@ pub(super) async fn start(
     Ok(response)
 }
 
-/// Where WebRTC cannot carry the stream itself, the viewer gets its largest H.264 rendition.
+/// Where WebRTC cannot carry the stream itself, the viewer gets its largest H.264 rendition. Without one, it may begin
+/// with audio, and the home then starts one for it.
 async fn admit(
     app: &App,
     caller: &Caller<'_>,
@@ -78,12 +81,20 @@ async fn admit(
             }
             let hub = Hub::of(&room, app.rooms.source());
             let playable = hub.playable(wanted).await;
-            let manifest = room.feed().manifest();
-            let rendition = manifest.renditions().listed().find(|it| it.track.codec == Codec::Avc);
-            *substitute.lock() = rendition
-                .filter(|_| room.id().rendition.is_none())
-                .and_then(|it| Rendition::new(&it.name));
-            playable.map(|()| Some(hub))
+            let is_stream = room.id().rendition.is_none();
+            let rendition = ladder::substitute(&room).filter(|_| is_stream);
+            *substitute.lock() = rendition;
+            let may_start = is_stream
+                && rendition.is_none()
+                && app.config.settings.webrtc.adapt
+                && ladder::may_start_substitute(&room, app.rooms.source());
+            match playable {
+                Err(ViewError::Unplayable(_)) if wanted.video && hub.is_over() && may_start => {
+                    hub.playable_without_video(wanted).await
+                }
+                playable => playable,
+            }
+            .map(|()| Some(hub))
         }
     };
     loop {
@@ -95,40 +106,6 @@ async fn admit(
                 request.feed.rendition = Some(rendition);
             }
             (admitted, _) => return admitted,
-        }
-    }
-}
-
-/// Returns the end of the connection; none if the server has ended the session.
-async fn serve(
-    connection: &mut Connection,
-    session: &Arc<ViewerSession>,
-    hub: &Arc<Hub>,
-    wanted: Wanted,
-) -> Option<End> {
-    let (watched, followed) = (Arc::clone(session), Arc::clone(hub));
-    let mut ended = Signal::new(async move {
-        tokio::select! {
-            _ = watched.ended() => {}
-            () = followed.ended(wanted) => {}
-        }
-    });
-    let mut playout: Option<Playout> = None;
-    loop {
-        tokio::select! {
-            biased;
-            () = &mut ended => return None,
-            event = connection.next() => match event {
-                Ok(Event::Connected) => playout = Some(hub.join(wanted)),
-                Ok(_) => {}
-                Err(end) => return Some(end),
-            },
-            Some(first) = async { playout.as_mut()?.next().await } => {
-                let ready = std::iter::from_fn(|| playout.as_mut()?.next().now_or_never()?);
-                for (unit, time, wall) in [first].into_iter().chain(ready).take(BATCH_UNITS) {
-                    session.count_sent(connection.write(unit.kind, time as u32, wall, &unit.payloads) as u64);
-                }
-            }
         }
     }
 }

@@ -1,6 +1,4 @@
-//! The frames of a WebRTC publisher as packets, and the moments at which to ask it for a key frame. Pure.
-//!
-//! Browsers send a key frame only on request, and segments need one regularly. Viewers' requests are never passed on.
+//! The frames of a WebRTC publisher as packets. Pure.
 
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
@@ -11,12 +9,15 @@ use media::packet::{Packet, Timing, Unusable, Uplink};
 use media::track::TrackId;
 use rtc::{Frame, Kind};
 
+use super::key_frames::KeyFrames;
+use super::layers::{Choice, Layers};
+use super::order::DecodeTimes;
+use super::simulcast::Simulcast;
 use super::sync::Synchronizer;
 
-/// Age of the last key frame at which the next is requested. Encoders with a GOP of 2 s of their own are not asked.
-const KEY_INTERVAL: Duration = Duration::from_millis(2_100);
-/// Interval at which a request is repeated.
-const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
+/// Pause of the video after which the room may hold its picture. Only a key frame that is later than the held picture
+/// ends that.
+const HELD_AFTER: Duration = Duration::from_millis(1_900);
 /// The identification header for stereo (RFC 7845, 5.1). RTP has none, and packets may be mono or stereo.
 const OPUS_HEADER: &[u8] = b"OpusHead\x01\x02\0\0\x80\xbb\0\0\0\0\0";
 const MICROSECONDS: NonZeroU32 = NonZeroU32::new(1_000_000).expect("not zero");
@@ -24,52 +25,75 @@ const MICROSECONDS: NonZeroU32 = NonZeroU32::new(1_000_000).expect("not zero");
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     synchronizer: Synchronizer,
-    has_audio: bool,
-    /// Arrival of the last key frame, if all frames since are whole.
-    key_frame: Option<Instant>,
-    has_video: bool,
-    requested: Option<Instant>,
+    layers: Layers,
+    simulcast: Simulcast,
+    decode_times: DecodeTimes,
+    pub(super) key_frames: KeyFrames,
+    /// The time of the newest audio.
+    audio_us: Option<i64>,
+    /// Whether all video since a key frame is whole; none before the first frame.
+    is_whole: Option<bool>,
+    /// When video was last passed on, and whether it has paused since the last key frame.
+    passed: Option<(Instant, bool)>,
     unrecovered: u64,
 }
 
 impl Frames {
-    /// Appends the packets for `frame`. Returns whether video was lost before it.
-    pub(super) fn take(&mut self, frame: Frame, out: &mut Vec<Packet>) -> bool {
-        let time = self.synchronizer.time_us(&frame);
-        let timing = Timing { dts: time, pts: time, timescale: MICROSECONDS };
-        let Frame { kind, data, arrived, is_key, follows_loss, .. } = frame;
-        let data = Bytes::from_owner(data);
-        if kind == Kind::Audio {
-            if !std::mem::replace(&mut self.has_audio, true) {
-                out.push(Packet::Config { track: 0, codec: Codec::Opus, data: OPUS_HEADER.into() });
-            }
-            out.push(Packet::Frame { track: 0, codec: Codec::Opus, timing, key: true, data });
+    /// Appends the packets for a frame that is complete at `now`. Returns whether video was lost before it.
+    pub(super) fn take(&mut self, frame: Frame, now: Instant, out: &mut Vec<Packet>) -> bool {
+        if frame.kind == Kind::Audio {
+            self.take_audio(frame, out);
             return false;
         }
-        let is_lost = std::mem::replace(&mut self.has_video, true) && follows_loss;
-        self.unrecovered += u64::from(is_lost);
-        self.key_frame = if is_key { Some(arrived) } else { self.key_frame.filter(|_| !is_lost) };
-        // Some encoders send their parameter sets apart from the key frame, and only once.
-        let has_parameter_sets = matches!(data.get(4).map(|header| header & 0x1f), Some(7 | 8));
-        out.push(match self.key_frame.is_some() || has_parameter_sets {
-            true => Packet::Frame { track: 0, codec: Codec::Avc, timing, key: is_key, data },
-            false => {
-                let reason = Unusable::Ignored("a frame that depends on lost data".into());
-                Packet::Unusable { kind: TrackId::Video, track: 0, reason }
+        match self.layers.choose(&frame) {
+            Choice::Use => return self.take_video(frame, now, out),
+            // The first frame of a source follows none.
+            Choice::Switch => {
+                return self.take_video(Frame { follows_loss: false, ..frame }, now, out);
             }
-        });
-        is_lost
+            Choice::NeedKey => self.key_frames.need(),
+            Choice::Skip => self.simulcast.take(frame, out),
+        }
+        false
     }
 
-    /// Whether to request a key frame now. A lost first one leaves no trace, so requests do not wait for video.
-    pub(super) fn wants_key_frame(&mut self, now: Instant) -> bool {
-        let is_due = self.key_frame.is_none_or(|at| now >= at + KEY_INTERVAL);
-        let requested = self.requested.get_or_insert(now);
-        let wants = is_due && now >= *requested + REQUEST_INTERVAL;
-        if wants {
-            *requested = now;
+    fn take_audio(&mut self, frame: Frame, out: &mut Vec<Packet>) {
+        let time = self.synchronizer.time_us(&frame);
+        if self.audio_us.replace(time).is_none() {
+            out.push(Packet::Config { track: 0, codec: Codec::Opus, data: OPUS_HEADER.into() });
         }
-        wants
+        let timing = Timing { dts: time, pts: time, timescale: MICROSECONDS };
+        let data = Bytes::from_owner(frame.data);
+        out.push(Packet::Frame { track: 0, codec: Codec::Opus, timing, key: true, data });
+    }
+
+    fn take_video(&mut self, frame: Frame, now: Instant, out: &mut Vec<Packet>) -> bool {
+        let time_us = self.synchronizer.time_us(&frame);
+        let Frame { ref data, arrived, is_key, follows_loss, .. } = frame;
+        let is_lost = self.is_whole.is_some() && follows_loss;
+        let is_whole = is_key || !is_lost && self.is_whole == Some(true);
+        self.unrecovered += u64::from(is_lost);
+        self.is_whole = Some(is_whole);
+        let has_paused = self.passed.is_some_and(|(at, paused)| paused || now >= at + HELD_AFTER);
+        if is_key {
+            self.key_frames.arrived(arrived, now);
+        } else if !is_whole || has_paused {
+            self.key_frames.need();
+        }
+        // Some encoders send their parameter sets apart from the key frame, and only once.
+        if !is_whole && !matches!(data.get(4).map(|header| header & 0x1f), Some(7 | 8)) {
+            let reason = Unusable::Ignored("a frame that depends on lost data".into());
+            out.push(Packet::Unusable { kind: TrackId::Video, track: 0, reason });
+            return is_lost;
+        }
+        self.passed = Some((now, has_paused && !is_key));
+        let earliest_us = self.audio_us.filter(|_| has_paused && is_key).unwrap_or(i64::MIN);
+        let (dts, pts) = self.decode_times.next(time_us, earliest_us);
+        let (timing, data) =
+            (Timing { dts, pts, timescale: MICROSECONDS }, Bytes::from_owner(data.clone()));
+        out.push(Packet::Frame { track: 0, codec: Codec::Avc, timing, key: is_key, data });
+        self.simulcast.follow(&frame, timing, out);
+        is_lost
     }
 
     pub(super) fn uplink(&self, rtt: Option<Duration>, loss: f32) -> Packet {
@@ -86,41 +110,104 @@ impl Frames {
 mod tests {
     use super::*;
 
-    /// Runs video at 10 frames a second. Returns the indexes of the frames that are skipped, and of the requests.
-    fn run(keys: &[u64], losses: &[u64]) -> (Vec<u64>, Vec<u64>) {
-        let (mut frames, start) = (Frames::default(), Instant::now());
-        let (mut skipped, mut requests) = (Vec::new(), Vec::new());
-        for index in 0..40 {
-            let (arrived, mut out) = (start + Duration::from_millis(index * 100), Vec::new());
-            let (is_key, follows_loss) = (keys.contains(&index), losses.contains(&index));
-            let data = b"\0\0\0\x01\x41"[..].into();
-            frames.take(
-                Frame {
-                    kind: Kind::Video,
-                    data,
-                    time: index * 9_000,
-                    arrived,
-                    report: None,
-                    is_key,
-                    follows_loss,
-                },
-                &mut out,
-            );
-            skipped.extend(matches!(out[..], [Packet::Unusable { .. }]).then_some(index));
-            requests.extend(frames.wants_key_frame(arrived).then_some(index));
-        }
-        (skipped, requests)
-    }
+    /// SPS and PPS of 320 × 180, and of 1280 × 720.
+    const SMALL: &[u8] = b"\0\0\0\x01\x67\x42\xc0\x0c\xda\x05\x06\x7e\x7c\x04\x40\0\0\x03\0\x40\0\0\x0c\x83\xc5\x0a\xa8\
+        \0\0\0\x01\x68\xce\x0f\xc8";
+    const LARGE: &[u8] = b"\0\0\0\x01\x67\x42\xc0\x1f\xda\x01\x40\x16\xec\x04\x40\0\0\x03\0\x40\0\0\x0c\x83\xc6\x0c\xa8\
+        \0\0\0\x01\x68\xce\x0f\xc8";
 
-    #[test]
-    fn key_frames_are_requested_only_when_overdue() {
-        assert_eq!(run(&[0, 20], &[]), (vec![], vec![]));
-        assert_eq!(run(&[0, 28], &[]), (vec![], vec![21, 26]));
-        assert_eq!(run(&[0, 15, 37], &[]), (vec![], vec![36]));
+    struct Publisher(Frames, Instant);
+
+    impl Publisher {
+        fn new() -> Self {
+            Self(Frames::default(), Instant::now())
+        }
+
+        /// A frame that is captured at `ms`. One with parameter sets is a key frame.
+        fn frame(&self, kind: Kind, source: u32, ms: u64, sets: &[u8]) -> Frame {
+            let slice = if sets.is_empty() { b"\0\0\0\x01\x41\x80" } else { b"\0\0\0\x01\x65\x80" };
+            Frame {
+                kind,
+                source,
+                data: [sets, slice].concat().into(),
+                time: (u64::from(source) * 1_000_000 + ms) * u64::from(kind.clock_rate()) / 1_000,
+                arrived: self.1 + Duration::from_millis(ms),
+                report: None,
+                is_key: !sets.is_empty(),
+                follows_loss: false,
+            }
+        }
+
+        /// The milliseconds that the room is given for a frame which is complete at `ms`; none if it gets no frame.
+        fn send(&mut self, frame: Frame, ms: u64) -> Option<i64> {
+            let mut out = Vec::new();
+            self.0.take(frame, self.1 + Duration::from_millis(ms), &mut out);
+            let Some(Packet::Frame { track: 0, timing, .. }) = out.first() else { return None };
+            Some(timing.dts / 1_000)
+        }
+
+        fn video(&mut self, source: u32, ms: u64, sets: &[u8]) -> Option<i64> {
+            self.send(self.frame(Kind::Video, source, ms, sets), ms)
+        }
+
+        fn is_asked(&mut self, ms: u64) -> bool {
+            self.0.key_frames.is_due(self.1 + Duration::from_millis(ms), false)
+        }
     }
 
     #[test]
     fn video_waits_for_a_key_frame_at_the_start_and_after_loss() {
-        assert_eq!(run(&[2, 12, 30], &[10, 30]), (vec![0, 1, 10, 11], vec![10]));
+        let mut it = Publisher::new();
+        assert_eq!([it.video(1, 0, &[]), it.video(1, 100, SMALL)], [None, Some(100)]);
+        assert!(it.video(1, 200, &[]).is_some() && !it.is_asked(200));
+        let after_loss = Frame { follows_loss: true, ..it.frame(Kind::Video, 1, 400, &[]) };
+        assert_eq!([it.send(after_loss, 400), it.video(1, 500, &[])], [None, None]);
+        assert!(it.is_asked(500) && it.video(1, 600, SMALL).is_some());
+    }
+
+    #[test]
+    fn key_frame_that_took_seconds_follows_the_held_picture() {
+        let mut it = Publisher::new();
+        it.send(it.frame(Kind::Audio, 9, 0, &[]), 0);
+        it.video(1, 0, SMALL);
+        it.send(it.frame(Kind::Audio, 9, 3_500, &[]), 3_500);
+        assert_eq!(it.send(it.frame(Kind::Video, 1, 500, SMALL), 3_500), Some(3_500));
+        assert_eq!(it.send(it.frame(Kind::Video, 1, 1_000, &[]), 3_510), Some(3_502));
+        assert_eq!(it.video(1, 4_000, &[]), Some(4_000));
+    }
+
+    #[test]
+    fn smaller_layer_gets_the_times_of_the_largest_whenever_it_arrives() {
+        let (mut it, mut out) = (Publisher::new(), Vec::new());
+        for (source, ms, sets, late_ms, follows_loss) in [
+            (2, 0, LARGE, 0, false),
+            (1, 0, SMALL, 90, false),
+            (1, 40, &[], 60, false),
+            (1, 80, &[], 30, false),
+            (2, 80, &[], 50, false),
+            (1, 160, &[], 0, true),
+            (2, 160, &[], 0, false),
+            (1, 2_000, SMALL, 0, false),
+            (2, 2_000, LARGE, 200, false),
+        ] {
+            let frame = it.frame(Kind::Video, source, ms, sets);
+            let arrived = frame.arrived + Duration::from_millis(late_ms);
+            it.0.take(Frame { arrived, follows_loss, ..frame }, arrived, &mut out);
+        }
+        let times_ms = |track| {
+            let own = out.iter().filter(|it| it.track() == Some((TrackId::Video, track)));
+            Vec::from_iter(own.filter_map(|it| Some((it.time_us()? + 500) / 1_000)))
+        };
+        assert_eq!([times_ms(0), times_ms(1)], [[0, 80, 160, 2_000], [0, 40, 80, 2_000]]);
+    }
+
+    #[test]
+    fn largest_layer_is_used_while_it_is_sent() {
+        let mut it = Publisher::new();
+        assert_eq!([it.video(1, 0, SMALL), it.video(2, 10, LARGE)], [Some(0), Some(10)]);
+        assert_eq!([it.video(1, 40, SMALL), it.video(2, 50, &[])], [None, Some(50)]);
+        assert_eq!([it.video(1, 80, &[]), it.video(1, 1_600, &[])], [None, None]);
+        assert!(it.is_asked(1_600));
+        assert_eq!([it.video(1, 1_700, SMALL), it.video(2, 1_800, &[])], [Some(1_700), None]);
     }
 }

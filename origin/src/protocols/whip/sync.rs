@@ -23,6 +23,7 @@ pub(super) struct Synchronizer {
 
 #[derive(Debug, Clone, Copy)]
 struct Track {
+    source: u32,
     /// The time given to a frame, less its RTP time.
     offset_us: i64,
     last_us: i64,
@@ -44,7 +45,9 @@ impl Synchronizer {
             Kind::Video => (&mut self.video, self.audio.and_then(|audio| audio.lead_us)),
             Kind::Audio => (&mut self.audio, None),
         };
+        slot.take_if(|track| track.source != frame.source);
         let track = slot.get_or_insert(Track {
+            source: frame.source,
             offset_us: arrived_us as i64 - rtp_us,
             last_us: rtp_us,
             lead_us: None,
@@ -55,7 +58,7 @@ impl Synchronizer {
             track.offset_us += error_us.clamp(-most_us, most_us);
         }
         let time_us = rtp_us + track.offset_us;
-        track.last_us = rtp_us;
+        track.last_us = rtp_us.max(track.last_us);
         track.lead_us = frame.report.and_then(|(reported, clock)| {
             let clock_us =
                 i64::try_from(clock.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_micros())
@@ -97,6 +100,7 @@ mod tests {
                 );
                 synchronizer.time_us(&Frame {
                     kind,
+                    source: 1,
                     data: [].into(),
                     time: ticks(ms),
                     arrived,
