@@ -29,7 +29,7 @@ commands=(
 # Packages that put no command into PATH.
 packages=(libfaketime gstreamer1.0-libav gstreamer1.0-plugins-{base,good,bad,ugly})
 # Installing these would start services and enable them at boot.
-servers=(nginx libnginx-mod-rtmp caddy prometheus prometheus-alertmanager pgbouncer clickhouse-server clickhouse-common)
+servers=(nginx libnginx-mod-rtmp caddy prometheus prometheus-alertmanager pgbouncer clickhouse-server clickhouse-common coturn)
 if $systemd; then commands+=(systemd-nspawn:systemd-container); fi
 if $lab; then
   commands+=(vlc:vlc-bin mpv:mpv)

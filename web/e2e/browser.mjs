@@ -29,15 +29,17 @@ const MAX_COMPLAINTS = 50;
 
 /**
  * Opens a browser with one page. `autoplay`: sound without a tap, which people's browsers mostly forbid.
+ * `audible`: a shared tab has its sound.
  * `launcher` is a program that starts {@link BROWSER}. `complaints` gathers what the console and the network said against the page.
  */
-export async function openBrowser({ phone = false, autoplay = true, camera = false, flags = /** @type {string[]} */ ([]), launcher = BROWSER } = {}) {
+export async function openBrowser({ phone = false, autoplay = true, camera = false, audible = false, flags = /** @type {string[]} */ ([]), launcher = BROWSER } = {}) {
   const profile = await mkdtemp(join(tmpdir(), 'tidewater-e2e-'));
   const policy = autoplay ? 'no-user-gesture-required' : 'document-user-activation-required';
   const context = await chromium
     .launchPersistentContext(profile, {
       executablePath: launcher,
       headless: true,
+      ignoreDefaultArgs: audible ? ['--mute-audio'] : [],
       args: [...FLAGS, ...flags, ...(camera ? CAMERA_FLAGS : []), `--autoplay-policy=${policy}`],
       ...(phone ? PHONE : DESKTOP),
     })

@@ -5,6 +5,8 @@ import { connect, createServer } from 'node:net';
 export interface Relay {
   udp: boolean;
   tcp: boolean;
+  /** The only host whose datagrams pass; null for all. */
+  only: string | null;
   /** Share of datagrams lost in each direction. */
   loss: number;
   roundTripMs: number;
@@ -23,7 +25,7 @@ function split(address: string): [port: number, host: string] {
 export function startRelay(listen: string, server: string): Relay {
   const [clients, blocked] = [new Map<string, Socket>(), new Set<string>()];
   const cut = (): void => clients.forEach((_, client) => blocked.add(client));
-  const relay: Relay = { udp: true, tcp: true, loss: 0, roundTripMs: 0, bytes: { udp: 0, tcp: 0 }, cut };
+  const relay: Relay = { udp: true, tcp: true, only: null, loss: 0, roundTripMs: 0, bytes: { udp: 0, tcp: 0 }, cut };
   const open = (): Socket => createSocket({ type: 'udp4', recvBufferSize: 4 << 20 }).on('error', () => undefined).unref();
   const pass = (client: string, packet: Buffer, send: () => void): void => {
     if (!relay.udp || blocked.has(client) || Math.random() < relay.loss) return;
@@ -33,6 +35,7 @@ export function startRelay(listen: string, server: string): Relay {
   };
   const front = open().bind(...split(listen));
   front.on('message', (packet, { address, port }) => {
+    if (address !== (relay.only ?? address)) return;
     const client = `${address}:${port}`;
     const back = clients.get(client) ?? open().bind(0, split(listen)[1]).on('message', (reply) => pass(client, reply, () => front.send(reply, port, address)));
     clients.set(client, back);

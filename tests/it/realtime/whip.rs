@@ -128,6 +128,7 @@ async fn browser_publishes_from_the_studio_and_plays() -> Result<()> {
         "auth.publish=key",
         "auth.allow_guests=false",
         "room.publish_grace=2s",
+        "webrtc.adapt=false",
         &advertise,
     ];
     let (node, ready) = dev(data.path(), &settings).await?;
@@ -137,5 +138,29 @@ async fn browser_publishes_from_the_studio_and_plays() -> Result<()> {
     let edge = format!("http://{}", ready.http[0]);
     let arguments = ["--prefix", web, "run", "e2e:webrtc", "--", &edge, &admin, &relay, &port];
     tool::run("npm", &arguments, Duration::from_secs(300)).await?;
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium and coturn"]
+async fn browser_publishes_slides_and_simulcast_where_only_turn_passes() -> Result<()> {
+    let (data, relay, turn) = (tempfile::tempdir()?, addr::fresh(), addr::fresh());
+    let options = format!(
+        "-n --listening-ip {turn} --relay-ip {turn} --no-udp --no-tls --no-dtls --no-cli --allow-loopback-peers \
+         --realm test --use-auth-secret --static-auth-secret shared --log-file /dev/null --simple-log \
+         --no-stdout-log --pidfile {0}/pid --userdb {0}/users",
+        data.path().display()
+    );
+    let _turn = tool::start("turnserver", &Vec::from_iter(options.split_whitespace()))?;
+    let advertise = format!("webrtc.advertise={relay}:8189");
+    let servers = format!("webrtc.ice_servers=turn:{turn}:3478?transport=tcp");
+    let settings = [&advertise, &servers, "webrtc.turn_secret=shared"];
+    let (node, ready) = dev(&data.path().join("node"), &settings).await?;
+    let (web, port) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/../web"), ready.webrtc.context("a port")?);
+    let addresses = format!("http://{} {relay}:8189 {port} {turn}", ready.http[0]);
+    let arguments =
+        ["--prefix", web, "run", "e2e:classroom", "--"].into_iter().chain(addresses.split(' '));
+    tool::run("npm", &Vec::from_iter(arguments), Duration::from_secs(200)).await?;
     node.kill().await
 }

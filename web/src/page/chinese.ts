@@ -314,6 +314,7 @@ export const CHINESE: Readonly<Record<string, string>> = {
   'Copy link for viewers': '复制观看链接',
   'Camera': '摄像头',
   'Screen': '屏幕',
+  'Show me too': '同时显示人像',
   'Microphone': '麦克风',
   'End stream': '结束直播',
   'Stopped': '已停止',

@@ -83,6 +83,8 @@ export interface Engine {
   readonly library: Library;
   /** When it last received anything, if it can tell. */
   readonly heardMs?: number;
+  /** Whether the picture stands although the element's time runs on. */
+  readonly isFrozen?: boolean;
   /** Of an engine without a link. */
   readonly transfer?: Transfer;
   attach(): void;

@@ -348,12 +348,16 @@ export class Player<Chosen extends Choice = Protocol> {
     }
   }
 
+  /** The playhead when the picture last moved. */
+  private shownS = 0;
+
   private tick(): void {
     const now = performance.now();
     const { video, supervisor } = this;
     const before = supervisor.stalls;
+    if (this.engine?.isFrozen !== true) this.shownS = video.currentTime;
     this.run(supervisor.tick(now, {
-      timeS: video.currentTime,
+      timeS: this.shownS,
       expected: !video.paused && !video.ended,
       seeking: video.seeking,
       cause: this.engine?.cause?.(now),

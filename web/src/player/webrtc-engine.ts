@@ -7,7 +7,9 @@
 import { Refusal, Session } from '../rtc/session';
 import { NO_FIGURES, type Engine, type EngineEvents, type Figures } from './engine';
 import { faultOfStatus, type Fault } from './fault';
+import { AUDIO } from './renditions';
 import { withToken } from './room';
+import type { Cause } from './stall';
 import { Reception } from './webrtc-reception';
 
 const POLL_MS = 250;
@@ -17,12 +19,16 @@ const CONNECT_LIMIT_MS = 4_000;
 const DECODE_LIMIT_MS = 5_000;
 /** Longer than a failover, during which the session stays open. */
 const SILENCE_LIMIT_MS = 10_000;
+/** Time without any packet after which this device may have another address, and the pause between ICE restarts. */
+const LOST_PATH_MS = 700;
+const RESTART_PAUSE_MS = 3_000;
 
 /** A session, and what has arrived over it. */
 interface Source {
   readonly session: Session;
   readonly reception: Reception;
   answeredMs: number | null;
+  restartedMs: number;
 }
 
 export class WebRtcEngine implements Engine {
@@ -46,6 +52,17 @@ export class WebRtcEngine implements Engine {
     this.timer = setInterval(() => void this.poll(), POLL_MS);
   }
 
+  get isFrozen(): boolean {
+    return this.current?.reception.isFrozen ?? false;
+  }
+
+  /** A session that receives nothing is ended by `check`, later than a failover takes. */
+  cause(nowMs: number): Cause | undefined {
+    const { lastPacketMs = -Infinity, lastContactMs = -Infinity } = this.current?.reception ?? {};
+    if (!this.isFrozen || nowMs - lastPacketMs < 2 * POLL_MS) return undefined;
+    return nowMs - lastContactMs < LOST_PATH_MS ? 'publisher' : 'link';
+  }
+
   tick(): void {}
 
   stalled(): void {}
@@ -67,8 +84,9 @@ export class WebRtcEngine implements Engine {
   }
 
   figures(): Figures {
-    const { bufferS = null, bitrateBps = null, codecs = null } = this.current?.reception ?? {};
-    return { ...NO_FIGURES, latency: bufferS === null ? null : { seconds: bufferS, basis: 'buffer' }, edgeLatencyS: bufferS, bitrateBps, codecs };
+    const { bufferS = null, bitrateBps = null, codecs = null, isSoundOnly = false } = this.current?.reception ?? {};
+    const rendition = isSoundOnly ? AUDIO : null;
+    return { ...NO_FIGURES, rendition, latency: bufferS === null ? null : { seconds: bufferS, basis: 'buffer' }, edgeLatencyS: bufferS, bitrateBps, codecs };
   }
 
   destroy(): void {
@@ -79,7 +97,7 @@ export class WebRtcEngine implements Engine {
   }
 
   private open(url: string): Source {
-    const source: Source = { session: new Session(), reception: new Reception(), answeredMs: null };
+    const source: Source = { session: new Session(), reception: new Reception(), answeredMs: null, restartedMs: -Infinity };
     for (const kind of this.isAudioOnly ? ['audio'] : ['video', 'audio']) {
       const { track } = source.session.peer.addTransceiver(kind, { direction: 'recvonly' }).receiver;
       track.addEventListener('unmute', () => void this.poll());
@@ -112,6 +130,10 @@ export class WebRtcEngine implements Engine {
       this.fail(source, { kind: 'unsupported', detail: 'video arrives, but no frame can be decoded' });
     } else if (Math.min(ageMs, nowMs - reception.lastPacketMs) > SILENCE_LIMIT_MS) {
       this.fail(source, null);
+    } else if (reception.isPlayable && nowMs - reception.lastContactMs > LOST_PATH_MS && nowMs - source.restartedMs > RESTART_PAUSE_MS) {
+      source.restartedMs = nowMs;
+      // Without a response the path may still return. Any other refusal means that the session is gone.
+      session.restartIce().catch((error: unknown) => error instanceof Refusal && error.status !== 0 && this.fail(source, null));
     }
   }
 

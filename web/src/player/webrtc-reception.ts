@@ -2,15 +2,31 @@
 import { CounterMeter } from './meter';
 
 const WINDOW_MS = 2_000;
+/** Time without a frame, while media arrives in vain or not at all, after which the picture is frozen. */
+const FROZEN_MS = 500;
+/** Time without a frame beside audio from which the edge has stopped the video: a still slide has one every 2 s. */
+const STOPPED_MS = 3_000;
+/** That counts as a stall for so long, and then as sound alone. */
+const STOPPED_STALL_MS = 750;
 
 export class Reception {
   lastPacketMs = -Infinity;
+  /** The same for any packet: the server sends reports every 300 ms while the room has no media. */
+  lastContactMs = -Infinity;
+  /** Whether the picture stands although it should move. A media element's time runs on meanwhile. */
+  isFrozen = false;
+  /** Whether the edge has stopped the video for lack of bandwidth. */
+  isSoundOnly = false;
   /** Recent time in the jitter buffer. */
   bufferS: number | null = null;
   codecs: string | null = null;
   private readonly bytes = new CounterMeter(WINDOW_MS);
   private readonly tracks = new Map<string, RTCInboundRtpStreamStats>();
   private firstVideoMs: number | null = null;
+  private lastFrameMs = 0;
+  /** The first video after the last frame. */
+  private awaitedMs: number | null = null;
+  private contactBytes = 0;
 
   get bitrateBps(): number | null {
     const bytes = this.bytes.perSecond();
@@ -39,13 +55,33 @@ export class Reception {
       const before = this.tracks.get(track.kind);
       this.tracks.set(track.kind, track);
       if (track.packetsReceived !== before?.packetsReceived) this.lastPacketMs = nowMs;
-      if (track.kind === 'video') this.firstVideoMs ??= nowMs;
+      if (track.kind === 'video') this.readVideo(track, before, nowMs);
       const emitted = (track.jitterBufferEmittedCount ?? 0) - (before?.jitterBufferEmittedCount ?? 0);
       const delayS = (track.jitterBufferDelay ?? 0) - (before?.jitterBufferDelay ?? 0);
       if (emitted > 0 && (track.kind === 'video' || !this.has('video'))) this.bufferS = delayS / emitted;
     }
+    const pairs = [...entries.values()].filter(({ type }) => type === 'candidate-pair');
+    const contactBytes = pairs.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0);
+    this.lastContactMs = contactBytes === this.contactBytes ? Math.max(this.lastContactMs, this.lastPacketMs) : nowMs;
+    this.contactBytes = contactBytes;
+    if (this.hasFrame) this.judge(nowMs);
     this.bytes.read(nowMs, tracks.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0));
     this.codecs = tracks.flatMap(({ codecId = '' }) => entries.get(codecId)?.mimeType?.split('/')[1] ?? []).join(', ') || null;
+  }
+
+  private readVideo(track: RTCInboundRtpStreamStats, before: RTCInboundRtpStreamStats | undefined, nowMs: number): void {
+    this.firstVideoMs ??= nowMs;
+    if (track.packetsReceived !== before?.packetsReceived) this.awaitedMs ??= nowMs;
+    if (track.framesDecoded !== before?.framesDecoded) [this.lastFrameMs, this.awaitedMs] = [nowMs, null];
+  }
+
+  private judge(nowMs: number): void {
+    // Packets of video do not show that it goes on: the edge tests the link with them.
+    const stillMs = nowMs - this.lastFrameMs;
+    const isSilent = this.has('audio') && nowMs - this.lastPacketMs >= FROZEN_MS / 2;
+    const isUndecoded = this.awaitedMs !== null && nowMs - this.awaitedMs >= FROZEN_MS / 2;
+    this.isSoundOnly = this.has('audio') && !isSilent && stillMs >= STOPPED_MS + STOPPED_STALL_MS;
+    this.isFrozen = !this.isSoundOnly && stillMs >= FROZEN_MS && (isSilent || isUndecoded || stillMs >= STOPPED_MS);
   }
 
   private get hasFrame(): boolean {

@@ -1,5 +1,6 @@
 /** One WHIP or WHEP session: the exchange of offer and answer over HTTP, ICE restarts, and its end. */
 import { readDetail } from '../base/problem';
+import { iceServersOf } from './ice-servers';
 
 /** The server holds a request for up to 12 s while a room starts or a webhook decides. */
 const REQUEST_TIMEOUT_MS = 15_000;
@@ -29,11 +30,14 @@ export class Session {
   async open(endpoint: string, lost: () => void): Promise<void> {
     const { peer } = this;
     const sdp = withStereo((await peer.createOffer()).sdp ?? '');
-    await peer.setLocalDescription({ type: 'offer', sdp });
     const response = await request(endpoint, { method: 'POST', headers: { 'content-type': 'application/sdp' }, body: sdp });
     const location = response.headers.get('location');
     this.url = location === null ? null : new URL(location, response.url);
     if (this.isClosed) return this.close();
+    // Candidates are gathered only now, with the servers that the response names.
+    const iceServers = iceServersOf(response.headers.get('link'));
+    if (iceServers.length > 0) peer.setConfiguration({ ...peer.getConfiguration(), iceServers });
+    await peer.setLocalDescription({ type: 'offer', sdp });
     await peer.setRemoteDescription({ type: 'answer', sdp: await response.text() });
     const transport = peer.getReceivers()[0]?.transport;
     const check = (): void => {
@@ -48,8 +52,8 @@ export class Session {
     const { peer, url } = this;
     const answer = peer.remoteDescription?.sdp;
     if (url === null || answer === undefined) return;
-    const offer = await peer.createOffer({ iceRestart: true });
-    const body = `${attribute(offer.sdp ?? '', 'ice-ufrag')}\r\n${attribute(offer.sdp ?? '', 'ice-pwd')}\r\n`;
+    const offer = { type: 'offer', sdp: withStereo((await peer.createOffer({ iceRestart: true })).sdp ?? '') } as const;
+    const body = `${attribute(offer.sdp, 'ice-ufrag')}\r\n${attribute(offer.sdp, 'ice-pwd')}\r\n`;
     const headers = { 'content-type': 'application/trickle-ice-sdpfrag', 'if-match': '"*"' };
     const fragment = await (await request(url.href, { method: 'PATCH', headers, body })).text();
     await peer.setLocalDescription(offer);

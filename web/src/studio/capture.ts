@@ -1,7 +1,12 @@
-/** The camera or screen and the microphone, as one stream whose tracks can be exchanged. */
+/** The camera, the screen with its sound, and the microphone, as one stream whose tracks can be exchanged. */
+import { mixAudio, mixVideo, type Mix } from './mix';
 
 const PICTURE = { width: { ideal: 1280 }, height: { ideal: 720 }, frameRate: { ideal: 30 } };
 const SCREEN = { width: { max: 1920 }, height: { max: 1080 }, frameRate: { ideal: 30 } };
+/** The filters for speech would damage a tab's music. */
+const SCREEN_SOUND = { echoCancellation: false, noiseSuppression: false, autoGainControl: false };
+
+type Input = 'screen' | 'camera' | 'screenSound' | 'microphone';
 
 const REASONS: Readonly<Record<string, string>> = {
   NotAllowedError: "Permission was denied. Allow it in the browser's settings for this site.",
@@ -16,52 +21,83 @@ export function captureProblem(error: unknown): string {
 
 export class Capture {
   readonly stream = new MediaStream();
-  source: 'camera' | 'screen' | null = null;
+  /** Whether the microphone is muted. */
   isMuted = false;
+  private readonly inputs: { [input in Input]?: MediaStreamTrack | undefined } = {};
+  private readonly mixes: { video?: Mix | undefined; audio?: Mix | undefined } = {};
 
   constructor(private readonly changed: () => void) {}
 
+  /** What fills the picture. */
+  get source(): 'camera' | 'screen' | null {
+    return (['screen', 'camera'] as const).find((input) => this.has(input)) ?? null;
+  }
+
+  has(input: Input): boolean {
+    return this.inputs[input] !== undefined;
+  }
+
   /** The id of the device in use. */
   device(kind: 'video' | 'audio'): string | undefined {
-    return this.track(kind)?.getSettings().deviceId;
+    return this.inputs[kind === 'video' ? 'camera' : 'microphone']?.getSettings().deviceId;
   }
 
-  async useCamera(deviceId?: string): Promise<void> {
+  /** Shows the camera alone. */
+  async useCamera(): Promise<void> {
+    if (!this.has('camera')) await this.addCamera();
+    this.use({ screen: undefined, screenSound: undefined });
+  }
+
+  /** Opens this camera, beside the screen if that is shown. */
+  async addCamera(deviceId?: string): Promise<void> {
     // Phones cannot open a second camera while one is open.
-    if (this.source === 'camera') this.use('video', undefined);
+    if (this.has('camera')) this.removeCamera();
     const captured = await navigator.mediaDevices.getUserMedia({ video: { ...PICTURE, ...exactly(deviceId) } });
-    this.use('video', captured.getVideoTracks()[0], 'camera');
+    this.use({ camera: captured.getVideoTracks()[0] });
   }
 
+  removeCamera(): void {
+    this.use({ camera: undefined });
+  }
+
+  /** Shows the screen; with the camera only if that was beside another screen. */
   async useScreen(): Promise<void> {
-    const captured = await navigator.mediaDevices.getDisplayMedia({ video: SCREEN });
-    this.use('video', captured.getVideoTracks()[0], 'screen');
+    const captured = await navigator.mediaDevices.getDisplayMedia({ video: SCREEN, audio: SCREEN_SOUND });
+    const camera = this.source === 'camera' ? { camera: undefined } : {};
+    this.use({ screen: captured.getVideoTracks()[0], screenSound: captured.getAudioTracks()[0], ...camera });
   }
 
   async useMicrophone(deviceId?: string): Promise<void> {
     const captured = await navigator.mediaDevices.getUserMedia({ audio: exactly(deviceId) });
-    this.use('audio', captured.getAudioTracks()[0]);
+    this.use({ microphone: captured.getAudioTracks()[0] });
   }
 
   setMuted(isMuted: boolean): void {
     this.isMuted = isMuted;
-    for (const track of this.stream.getAudioTracks()) track.enabled = !isMuted;
+    if (this.inputs.microphone !== undefined) this.inputs.microphone.enabled = !isMuted;
     this.changed();
   }
 
-  private track(kind: string): MediaStreamTrack | undefined {
-    return this.stream.getTracks().find((track) => track.kind === kind);
+  private use(tracks: Capture['inputs']): void {
+    for (const [input, track] of Object.entries(tracks) as [Input, MediaStreamTrack | undefined][]) {
+      this.inputs[input]?.stop();
+      this.inputs[input] = track;
+      // The device was unplugged, or sharing was ended in the browser's own bar.
+      track?.addEventListener('ended', () => this.use({ [input]: undefined }));
+    }
+    if ('screen' in tracks || 'camera' in tracks) this.join('video', 'screen', 'camera');
+    if ('screenSound' in tracks || 'microphone' in tracks) this.join('audio', 'screenSound', 'microphone');
+    this.setMuted(this.isMuted);
   }
 
-  private use(kind: 'video' | 'audio', track: MediaStreamTrack | undefined, source: Capture['source'] = null): void {
-    const previous = this.track(kind);
-    previous?.stop();
-    if (previous !== undefined) this.stream.removeTrack(previous);
+  /** Puts the inputs of one kind into the stream, mixed if there are two. */
+  private join(kind: 'video' | 'audio', ...inputs: [Input, Input]): void {
+    const [first, second] = inputs.flatMap((input) => this.inputs[input] ?? []);
+    this.mixes[kind]?.stop();
+    this.mixes[kind] = first && second && (kind === 'video' ? mixVideo(first, second) : mixAudio([first, second]));
+    const track = this.mixes[kind]?.track ?? first;
+    for (const previous of this.stream.getTracks()) if (previous.kind === kind && previous !== track) this.stream.removeTrack(previous);
     if (track !== undefined) this.stream.addTrack(track);
-    // The device was unplugged, or sharing was ended in the browser's own bar.
-    track?.addEventListener('ended', () => this.use(kind, undefined));
-    if (kind === 'video') this.source = source;
-    this.setMuted(this.isMuted);
   }
 }
 

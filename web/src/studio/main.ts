@@ -78,12 +78,13 @@ function connectControls(capture: Capture, broadcast: Broadcast): void {
   const use = async (what: string, action: () => Promise<void>): Promise<void> => {
     problem.textContent = '';
     await attempt(what, action);
-    if (capture.source !== null && capture.stream.getAudioTracks().length === 0) await attempt('Microphone', () => capture.useMicrophone());
+    if (capture.source !== null && !capture.has('microphone')) await attempt('Microphone', () => capture.useMicrophone());
   };
   const on = (id: string, type: string, listener: () => unknown): void => byId(id, HTMLElement).addEventListener(type, () => void listener());
   on('camera', 'click', () => use('Camera', () => capture.useCamera()));
   on('screen', 'click', () => use('Screen', () => capture.useScreen()));
-  on('cameras', 'change', () => use('Camera', () => capture.useCamera(byId('cameras', HTMLSelectElement).value)));
+  on('inset', 'click', () => (capture.has('camera') ? capture.removeCamera() : use('Camera', () => capture.addCamera())));
+  on('cameras', 'change', () => use('Camera', () => capture.addCamera(byId('cameras', HTMLSelectElement).value)));
   on('microphones', 'change', () => attempt('Microphone', () => capture.useMicrophone(byId('microphones', HTMLSelectElement).value)));
   on('mute', 'click', () => capture.setMuted(!capture.isMuted));
   on('go', 'click', () => (broadcast.isOn ? broadcast.stop() : broadcast.start()));
@@ -93,7 +94,8 @@ function connectControls(capture: Capture, broadcast: Broadcast): void {
   byId('tools', HTMLElement).hidden = false;
 }
 
-function show({ source, isMuted }: Capture, { status, isOn }: Broadcast): void {
+function show(capture: Capture, { status, isOn }: Broadcast): void {
+  const { source, isMuted } = capture;
   const [go, pill] = [byId('go', HTMLButtonElement), byId('pill', HTMLElement)];
   go.textContent = t(isOn ? 'End stream' : 'Go live');
   go.disabled = !isOn && source === null;
@@ -101,7 +103,9 @@ function show({ source, isMuted }: Capture, { status, isOn }: Broadcast): void {
   pill.dataset['state'] = status.name;
   pill.textContent = t(LABELS[status.name]);
   byId('hint', HTMLElement).hidden = source !== null;
-  for (const [id, isPressed] of [['camera', source === 'camera'], ['screen', source === 'screen'], ['mute', isMuted]] as const) {
+  byId('inset', HTMLElement).hidden = source !== 'screen';
+  const pressed = { camera: source === 'camera', screen: source === 'screen', inset: capture.has('camera'), mute: isMuted };
+  for (const [id, isPressed] of Object.entries(pressed)) {
     byId(id, HTMLElement).setAttribute('aria-pressed', String(isPressed));
   }
 }
@@ -113,7 +117,7 @@ async function listDevices(capture: Capture): Promise<void> {
     const select = byId(id, HTMLSelectElement);
     const choices = devices.filter((device) => device.kind === `${kind}input` && device.label !== '');
     select.replaceChildren(...choices.map(({ label, deviceId }) => new Option(label, deviceId, false, deviceId === capture.device(kind))));
-    select.hidden = choices.length < 2 || (kind === 'video' && capture.source === 'screen');
+    select.hidden = choices.length < 2 || (kind === 'video' && capture.source === 'screen' && !capture.has('camera'));
   }
 }
 

@@ -6,6 +6,7 @@
  */
 import type { Player } from '../player/player';
 import type { Choice } from '../player/protocol';
+import { AUDIO } from '../player/renditions';
 import type { State } from '../player/supervisor';
 import { byId, setIcon } from '../page/element';
 import { t } from '../page/language';
@@ -87,13 +88,13 @@ export class Controls {
     const shown = isWaiting ? 'waiting' : state.name;
     this.pill.textContent = t(past === null ? PILLS[shown] : 'Replay');
     this.pill.dataset['state'] = past === null ? shown : 'past';
-    byId('sound-only', HTMLElement).hidden = state.name !== 'playing' || video.videoWidth > 0;
     this.refreshLive();
   }
 
-  /** Offers the way back only to a viewer who is behind. */
+  /** Offers the way back only to a viewer who is behind. Over WebRTC, video also stops and returns without an event. */
   private refreshLive(): void {
-    const { state, edge_latency_s, target_latency_s } = this.player.stats();
+    const { state, edge_latency_s, target_latency_s, width, rendition } = this.player.stats();
+    byId('sound-only', HTMLElement).hidden = state !== 'playing' || (width > 0 && rendition !== AUDIO);
     const behindS = edge_latency_s === null ? 0 : edge_latency_s - (target_latency_s ?? edge_latency_s);
     this.live.hidden = this.seekBar.past === null && (state !== 'playing' || behindS < LIVE_TOLERANCE_S);
   }
