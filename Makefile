@@ -268,6 +268,10 @@ bad-networks: ## lose, limit and delay packets on each link (root); prints stall
 last-mile: ## the watch page on a phone's links (root); prints first frame, freezes and latency (50 minutes; ROWS=^auto)
 	@scripts/lab.sh mobile '$(ROWS)'
 
+.PHONY: webrtc
+webrtc: ## WHIP and WHEP with 1080p on real links, beside MediaMTX (root); prints frames and freezes (20 minutes; ROWS=loss)
+	@scripts/lab.sh webrtc '$(ROWS)'
+
 .PHONY: backbone
 backbone: ## origin to edge over long, lossy and narrow links, beside nginx-rtmp (root; 35 minutes a seed; ROWS=loss)
 	@scripts/compare.sh

@@ -8,6 +8,8 @@ import { eventually, run, SERVER, start } from './programs';
 export interface Impairment {
   readonly lossPercent?: number;
   readonly rateBps?: number;
+  /** The client's uplink, if it differs. */
+  readonly upBps?: number;
   readonly roundTripMs?: number;
   /** Depth of the queue before the rate. */
   readonly queueMs?: number;
@@ -45,9 +47,14 @@ export class Link {
   }
 
   /** Replaces the impairment; an empty one repairs the link. */
-  set({ lossPercent = 0, rateBps = 1e9, roundTripMs = 0, queueMs = 100 }: Impairment): void {
-    const conditions = `loss_percent=${lossPercent} kbit=${rateBps / 1000} queue_ms=${queueMs} delay_ms=${roundTripMs / 2}`;
-    for (const { device } of this.ends) router.stdin?.write(`set ${device} * ${conditions}\n`);
+  set({ lossPercent = 0, rateBps = 1e9, upBps = rateBps, roundTripMs = 0, queueMs = 100 }: Impairment): void {
+    const conditions = `loss_percent=${lossPercent} queue_ms=${queueMs} delay_ms=${roundTripMs / 2}`;
+    for (const { device, host } of this.ends) router.stdin?.write(`set ${device} * ${conditions} kbit=${(host === this.client ? upBps : rateBps) / 1000}\n`);
+  }
+
+  /** Browsers gather ICE candidates only on the default route. */
+  routeByDefault(): void {
+    run(`ip -n ${this.client} route replace default dev client${this.number}`);
   }
 
   /** Has the server's connections on this link begin with CUBIC, whatever this machine's default. */
