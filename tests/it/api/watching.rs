@@ -53,6 +53,8 @@ async fn viewers_are_counted_behind_a_cdn() -> Result<()> {
     let video = &room["stream"]["video"];
     ensure!(video["codec"] == "h264" && video["bitrate_bps"].as_u64() > Some(1000), "{room}");
 
+    // An audience is a peak once it has lasted 2.5 s.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     http::post(ready.admin, "/api/v1/rooms/live/c/push/stop", &json!({})).await?;
     let past = eventually("the broadcast is on the list", async || {
         let list = http::get(ready.admin, "/api/v1/broadcasts?since=1h&room=live/c").await.ok()?;

@@ -100,7 +100,7 @@ async fn room_returns_to_an_isolated_home_with_the_bans_of_the_other_side() -> R
     last.signal("STOP").await?;
     cluster.link_sides(Conditions::CLEAN);
     cluster.moved_to(o2.id).await?;
-    cluster.nodes[0].log().says(&["stream taken over"]).await?;
+    cluster.nodes[0].log().says(&["push continued at another home"]).await?;
     last.signal("CONT").await?;
     // A member that is admitted has made its edge enter the room.
     for edge in [e1, e2] {
