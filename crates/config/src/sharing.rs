@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(secrets(Roles::TRANSCODE), "traces.authorization");
         assert_eq!(
             secrets(Roles::EDGE),
-            "srt.play_passphrase \
+            "srt.play_passphrase webrtc.turn_secret webrtc.turn_login \
              auth.token_secret auth.backup_token_secret auth.tx_play_key auth.tx_play_backup_key hooks.secret \
              hooks.backup_secret record.s3.secret_key record.s3.session_token traces.authorization"
         );
