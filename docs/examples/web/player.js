@@ -2923,6 +2923,22 @@ var Supervisor = class {
 		return (nowMs - this.enteredMs < 6e4 ? OFFLINE_POLL_MS : PATIENT_POLL_MS) * (.9 + this.random() * .2);
 	}
 };
+// src/rtc/ice-servers.ts
+/** The STUN and TURN servers in the `Link` headers of a WHIP or WHEP response (RFC 9725, 4.6). */
+var LINK = /<([^>]*)>((?:\s*;\s*[\w-]+\s*=\s*(?:"(?:[^"\\]|\\.)*"|[^\s;,]*))*)/g;
+var PARAMETER = /([\w-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s;,]*))/g;
+function iceServersOf(header) {
+	return [...(header ?? "").matchAll(LINK)].flatMap(([, urls = "", rest = ""]) => {
+		const values = new Map([...rest.matchAll(PARAMETER)].map(([, name, quoted, plain]) => [name, quoted?.replace(/\\(.)/g, "$1") ?? plain]));
+		const [username, credential] = [values.get("username"), values.get("credential")];
+		if (values.get("rel") !== "ice-server") return [];
+		return [username === void 0 || credential === void 0 ? { urls } : {
+			urls,
+			username,
+			credential
+		}];
+	});
+}
 // src/rtc/session.ts
 init_problem();
 /** The server holds a request for up to 12 s while a room starts or a webhook decides. */
@@ -2949,10 +2965,6 @@ var Session = class {
 	async open(endpoint, lost) {
 		const { peer } = this;
 		const sdp = withStereo((await peer.createOffer()).sdp ?? "");
-		await peer.setLocalDescription({
-			type: "offer",
-			sdp
-		});
 		const response = await request(endpoint, {
 			method: "POST",
 			headers: { "content-type": "application/sdp" },
@@ -2961,6 +2973,15 @@ var Session = class {
 		const location = response.headers.get("location");
 		this.url = location === null ? null : new URL(location, response.url);
 		if (this.isClosed) return this.close();
+		const iceServers = iceServersOf(response.headers.get("link"));
+		if (iceServers.length > 0) peer.setConfiguration({
+			...peer.getConfiguration(),
+			iceServers
+		});
+		await peer.setLocalDescription({
+			type: "offer",
+			sdp
+		});
 		await peer.setRemoteDescription({
 			type: "answer",
 			sdp: await response.text()
@@ -2977,8 +2998,11 @@ var Session = class {
 		const { peer, url } = this;
 		const answer = peer.remoteDescription?.sdp;
 		if (url === null || answer === void 0) return;
-		const offer = await peer.createOffer({ iceRestart: true });
-		const body = `${attribute(offer.sdp ?? "", "ice-ufrag")}\r\n${attribute(offer.sdp ?? "", "ice-pwd")}\r\n`;
+		const offer = {
+			type: "offer",
+			sdp: withStereo((await peer.createOffer({ iceRestart: true })).sdp ?? "")
+		};
+		const body = `${attribute(offer.sdp, "ice-ufrag")}\r\n${attribute(offer.sdp, "ice-pwd")}\r\n`;
 		const fragment = await (await request(url.href, {
 			method: "PATCH",
 			headers: {
@@ -3028,14 +3052,28 @@ async function request(url, init) {
 // src/player/webrtc-reception.ts
 init_meter();
 var WINDOW_MS = 2e3;
+/** Time without a frame, while media arrives in vain or not at all, after which the picture is frozen. */
+var FROZEN_MS = 500;
+/** Time without a frame beside audio from which the edge has stopped the video: a still slide has one every 2 s. */
+var STOPPED_MS = 3e3;
 var Reception = class {
 	lastPacketMs = -Infinity;
+	/** The same for any packet: the server sends reports every 300 ms while the room has no media. */
+	lastContactMs = -Infinity;
+	/** Whether the picture stands although it should move. A media element's time runs on meanwhile. */
+	isFrozen = false;
+	/** Whether the edge has stopped the video for lack of bandwidth. */
+	isSoundOnly = false;
 	/** Recent time in the jitter buffer. */
 	bufferS = null;
 	codecs = null;
 	bytes = new CounterMeter(WINDOW_MS);
 	tracks = /* @__PURE__ */ new Map();
 	firstVideoMs = null;
+	lastFrameMs = 0;
+	/** The first video after the last frame. */
+	awaitedMs = null;
+	contactBytes = 0;
 	get bitrateBps() {
 		const bytes = this.bytes.perSecond();
 		return bytes === null ? null : bytes * 8;
@@ -3059,13 +3097,29 @@ var Reception = class {
 			const before = this.tracks.get(track.kind);
 			this.tracks.set(track.kind, track);
 			if (track.packetsReceived !== before?.packetsReceived) this.lastPacketMs = nowMs;
-			if (track.kind === "video") this.firstVideoMs ??= nowMs;
+			if (track.kind === "video") this.readVideo(track, before, nowMs);
 			const emitted = (track.jitterBufferEmittedCount ?? 0) - (before?.jitterBufferEmittedCount ?? 0);
 			const delayS = (track.jitterBufferDelay ?? 0) - (before?.jitterBufferDelay ?? 0);
 			if (emitted > 0 && (track.kind === "video" || !this.has("video"))) this.bufferS = delayS / emitted;
 		}
+		const contactBytes = [...entries.values()].filter(({ type }) => type === "candidate-pair").reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0);
+		this.lastContactMs = contactBytes === this.contactBytes ? Math.max(this.lastContactMs, this.lastPacketMs) : nowMs;
+		this.contactBytes = contactBytes;
+		if (this.hasFrame) this.judge(nowMs);
 		this.bytes.read(nowMs, tracks.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0));
 		this.codecs = tracks.flatMap(({ codecId = "" }) => entries.get(codecId)?.mimeType?.split("/")[1] ?? []).join(", ") || null;
+	}
+	readVideo(track, before, nowMs) {
+		this.firstVideoMs ??= nowMs;
+		if (track.packetsReceived !== before?.packetsReceived) this.awaitedMs ??= nowMs;
+		if (track.framesDecoded !== before?.framesDecoded) [this.lastFrameMs, this.awaitedMs] = [nowMs, null];
+	}
+	judge(nowMs) {
+		const stillMs = nowMs - this.lastFrameMs;
+		const isSilent = this.has("audio") && nowMs - this.lastPacketMs >= FROZEN_MS / 2;
+		const isUndecoded = this.awaitedMs !== null && nowMs - this.awaitedMs >= FROZEN_MS / 2;
+		this.isSoundOnly = this.has("audio") && !isSilent && stillMs >= 3750;
+		this.isFrozen = !this.isSoundOnly && stillMs >= FROZEN_MS && (isSilent || isUndecoded || stillMs >= STOPPED_MS);
 	}
 	get hasFrame() {
 		return (this.tracks.get("video")?.framesDecoded ?? 0) > 0;
@@ -3080,6 +3134,7 @@ var Reception = class {
 */
 init_engine();
 init_fault();
+init_renditions();
 var POLL_MS = 250;
 /** Time for ICE and DTLS. Where UDP is blocked, TCP connects within it. */
 var CONNECT_LIMIT_MS = 4e3;
@@ -3087,6 +3142,9 @@ var CONNECT_LIMIT_MS = 4e3;
 var DECODE_LIMIT_MS = 5e3;
 /** Longer than a failover, during which the session stays open. */
 var SILENCE_LIMIT_MS = 1e4;
+/** Time without any packet after which this device may have another address, and the pause between ICE restarts. */
+var LOST_PATH_MS = 700;
+var RESTART_PAUSE_MS = 3e3;
 var WebRtcEngine = class {
 	video;
 	url;
@@ -3108,6 +3166,15 @@ var WebRtcEngine = class {
 		this.current = this.open(this.url);
 		this.timer = setInterval(() => void this.poll(), POLL_MS);
 	}
+	get isFrozen() {
+		return this.current?.reception.isFrozen ?? false;
+	}
+	/** A session that receives nothing is ended by `check`, later than a failover takes. */
+	cause(nowMs) {
+		const { lastPacketMs = -Infinity, lastContactMs = -Infinity } = this.current?.reception ?? {};
+		if (!this.isFrozen || nowMs - lastPacketMs < 500) return void 0;
+		return nowMs - lastContactMs < LOST_PATH_MS ? "publisher" : "link";
+	}
 	tick() {}
 	stalled() {}
 	goLive() {}
@@ -3123,9 +3190,11 @@ var WebRtcEngine = class {
 		return true;
 	}
 	figures() {
-		const { bufferS = null, bitrateBps = null, codecs = null } = this.current?.reception ?? {};
+		const { bufferS = null, bitrateBps = null, codecs = null, isSoundOnly = false } = this.current?.reception ?? {};
+		const rendition = isSoundOnly ? AUDIO : null;
 		return {
 			...NO_FIGURES,
+			rendition,
 			latency: bufferS === null ? null : {
 				seconds: bufferS,
 				basis: "buffer"
@@ -3145,7 +3214,8 @@ var WebRtcEngine = class {
 		const source = {
 			session: new Session(),
 			reception: new Reception(),
-			answeredMs: null
+			answeredMs: null,
+			restartedMs: -Infinity
 		};
 		for (const kind of this.isAudioOnly ? ["audio"] : ["video", "audio"]) {
 			const { track } = source.session.peer.addTransceiver(kind, { direction: "recvonly" }).receiver;
@@ -3177,6 +3247,10 @@ var WebRtcEngine = class {
 			detail: "video arrives, but no frame can be decoded"
 		});
 		else if (Math.min(ageMs, nowMs - reception.lastPacketMs) > SILENCE_LIMIT_MS) this.fail(source, null);
+		else if (reception.isPlayable && nowMs - reception.lastContactMs > LOST_PATH_MS && nowMs - source.restartedMs > RESTART_PAUSE_MS) {
+			source.restartedMs = nowMs;
+			session.restartIce().catch((error) => error instanceof Refusal && error.status !== 0 && this.fail(source, null));
+		}
 	}
 	/** An element waits for the first frame of every video track, so it gets only the tracks that have media. */
 	showTracks() {
@@ -4083,12 +4157,15 @@ var Player = class {
 			this.run(this.supervisor.resume(performance.now()));
 		}
 	}
+	/** The playhead when the picture last moved. */
+	shownS = 0;
 	tick() {
 		const now = performance.now();
 		const { video, supervisor } = this;
 		const before = supervisor.stalls;
+		if (this.engine?.isFrozen !== true) this.shownS = video.currentTime;
 		this.run(supervisor.tick(now, {
-			timeS: video.currentTime,
+			timeS: this.shownS,
 			expected: !video.paused && !video.ended,
 			seeking: video.seeking,
 			cause: this.engine?.cause?.(now),
