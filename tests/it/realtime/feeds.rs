@@ -203,7 +203,8 @@ async fn latency_of_8_s_at_25_mbit_loses_nothing() -> Result<()> {
 #[ignore = "needs ffmpeg"]
 async fn renditions_of_feeds_without_idr_pictures_have_them() -> Result<()> {
     let (data, dir) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let (node, ready) = dev(data.path(), &["transcode.ladder=144p", "transcode.viewers=0"]).await?;
+    let settings = ["transcode.ladder=144p", "transcode.viewers=0", "transcode.open_gop=false"];
+    let (node, ready) = dev(data.path(), &settings).await?;
     let plays = VIDEO_FEEDS[1..3].iter().map(async |(name, options)| {
         let feed = encode(&dir.path().join(name), 30, &format!("{options} -s 320x180")).await?;
         let options = SrtOptions::default().streamid(format!("live/{name}"));
