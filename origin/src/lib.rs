@@ -48,6 +48,7 @@ pub use media::segmenter::Settings as HlsSettings;
 pub use protocols::pull::SourceUrl;
 pub use protocols::rtmp as rtmp_server;
 pub use publish::Publisher;
+pub use registry::stream_end::StreamEnd;
 pub use room::describe_warnings;
 pub use room::{AudienceStats, Facts, State, Viewers};
 pub use tasks::pairing::EncoderRecord;

@@ -11,6 +11,7 @@ mod claim;
 mod handoff;
 pub(crate) mod pulled;
 mod stranded;
+pub(crate) mod stream_end;
 pub(crate) mod takeover;
 
 use std::sync::Arc;
@@ -323,7 +324,7 @@ impl Registry {
         } else {
             slot.is_recovering.store(true, Ordering::Release);
             span.set_operation(Operation::Failover);
-            let recovered = takeover::recover(room, &slot.donors, &self.distance).await;
+            let recovered = self.recover(room, slot).await;
             span.attribute("tidewater.donor", recovered.donor().map_or("", NodeId::as_str));
             recovered
         };
@@ -345,6 +346,18 @@ impl Registry {
         tokio::spawn(Arc::clone(&self.tasks).serve(Arc::clone(&opened)));
         tokio::spawn(Arc::clone(self).watch_over(Arc::clone(slot), Arc::clone(&opened)));
         Ok(Place::Here(opened))
+    }
+
+    /// The stream of an earlier home, unless that is known to have ended.
+    async fn recover(&self, room: &RoomId, slot: &Slot) -> RecoveredStream {
+        let recovered = takeover::recover(room, &slot.donors, &self.distance).await;
+        match &recovered.past {
+            Some(past) if stream_end::has_ended(&self.client, room, past).await => {
+                info!(%room, "donor has missed the end of the stream");
+                RecoveredStream::default()
+            }
+            _ => recovered,
+        }
     }
 
     /// The newest render version that all nodes know, those that are down included: they may return. Until the
@@ -369,7 +382,12 @@ impl Registry {
                 }
             }
         };
+        let noted = async {
+            stream_end::store_when_ended(&self.client, &room).await;
+            room.closed().cancelled().await;
+        };
         let has_moved = tokio::select! {
+            () = noted => false,
             () = room.closed().cancelled() => false,
             () = moved => true,
         };

@@ -161,6 +161,7 @@ rules!(control::Request, |sender| {
     KeyDetails => ORIGIN,
     SetRecord "chat" { kind } if [RecordKind::CHAT, RecordKind::LIKES].contains(kind) => ORIGIN,
     SetRecord "backup encoder" { kind } if *kind == RecordKind::BACKUP => ORIGIN,
+    SetRecord "stream end" { kind } if *kind == RecordKind::STREAM_END => ORIGIN,
     SetRecord => CONTROL,
     Swap "recording store" { name } if name == RECORDING_STORE_SETTING => RECORDING,
     Swap => CONTROL,

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use crate::chat::applications::post;
 use crate::chat::members::{ROOM, SECRET};
 use crate::chat::sanctions::{is_banned, join};
-use crate::fixtures::crowd::{home, keep_pushing, settle_at};
+use crate::fixtures::crowd::{home, keep_pushing, room, settle_at};
 use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::wan;
 
@@ -146,5 +146,26 @@ async fn playlists_stay_intact_when_the_isolated_stream_is_continued() -> Result
         result = poll(e1, &newest[1]) => result?,
         result = viewer.watch(|_| false) => bail!("the FLV viewer has stopped: {result:?}"),
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn edge_that_missed_the_end_of_a_stream_does_not_revive_it() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    let (old_home, edge) = (cluster.nodes.remove(1), cluster.nodes.remove(2));
+    let [o1, o2, o3, e1, _] = &cluster.places;
+    let mut viewer = flv::Viewer::when_live(e1.at(8080), &format!("/{ROOM}.flv")).await?;
+    viewer.watch(|seen| seen.keys > 2).await?;
+    edge.signal("STOP").await?;
+    http::post(o2.at(8081), &format!("/api/v1/rooms/{ROOM}/push/stop"), &json!({})).await?;
+    // Any shorter silence is that of an ordinary failover.
+    sleep(Duration::from_secs(5)).await;
+    old_home.kill().await?;
+    edge.signal("CONT").await?;
+    let opened = cluster.nodes[0].log().says(&["room opened at this home"]).await;
+    let shown = room(o3, ROOM).await.context("the room")?;
+    assert_eq!((&shown["home"], &shown["state"]), (&json!(o1.id), &json!("idle")), "{opened:?}");
+    cluster.nodes[0].log().says(&["donor has missed the end"]).await?;
     Ok(())
 }

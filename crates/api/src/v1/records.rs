@@ -123,6 +123,7 @@ fn is_readable(record: &Record) -> bool {
         RecordKind::ENCODER | RecordKind::BACKUP => {
             origin::EncoderRecord::from_record(record).is_some()
         }
+        RecordKind::STREAM_END => origin::StreamEnd::from_record(record).is_some(),
         RecordKind::LIKES => chat::home::StoredLikes::from_record(record).is_some(),
         RecordKind::RECORDING => recording::settings::is_switch(&record.value),
         RecordKind::RECORDING_PAUSES => recording::pauses::decode(&record.value).is_some(),
@@ -141,6 +142,7 @@ fn kind_name(kind: RecordKind) -> String {
         RecordKind::CHAT => "chat".to_owned(),
         RecordKind::ENCODER => "encoder".to_owned(),
         RecordKind::BACKUP => "backup-encoder".to_owned(),
+        RecordKind::STREAM_END => "stream-end".to_owned(),
         RecordKind::LIKES => "likes".to_owned(),
         RecordKind::RECORDING => "recording".to_owned(),
         RecordKind::RECORDING_PAUSES => "recording-pauses".to_owned(),

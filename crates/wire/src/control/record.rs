@@ -31,6 +31,8 @@ impl RecordKind {
     pub const ENCODER: Self = Self(4);
     /// The broadcast that has had a backup encoder.
     pub const BACKUP: Self = Self(5);
+    /// That the room's last stream has ended.
+    pub const STREAM_END: Self = Self(6);
     /// Whether the room is recorded, over what the configuration says.
     pub const RECORDING: Self = Self(16);
     /// The recent times in which recording of the room was switched off.

@@ -32,7 +32,7 @@ const SILENT_MS: u64 = 1_200;
 
 /// Age from which the donor may have been cut off and missed a home, whose subscribers it cannot count. A failover
 /// that includes an election takes less.
-const CUT_OFF_MS: u64 = 5_000;
+pub(crate) const CUT_OFF_MS: u64 = 5_000;
 
 /// Arrivals remembered at a time: as many as a home serves.
 const MAX_CANDIDATES: usize = 2_048;

@@ -1,0 +1,71 @@
+//! The room record that a stream has ended, which outlives its home.
+//!
+//! A subscriber that is cut off when a stream ends keeps a copy that looks live. If the home then dies, only this
+//! record stops the next home from continuing that copy.
+
+use std::time::Duration;
+
+use cluster::Client;
+use media::manifest::Status;
+use serde::{Deserialize, Serialize};
+use tracing::debug;
+use wire::RoomId;
+use wire::control::{Record, RecordKind, RecordValue};
+use wire::links::within;
+
+use super::takeover::candidates::CUT_OFF_MS;
+use crate::room::{Past, Room};
+
+const RECORD_ID: &str = "end";
+/// Lifetime of the record. A room without members is released a minute after its end, and then has no donors.
+const LIFETIME_S: u64 = 3_600;
+/// Time limit for reading it, before the allowance for distance. A returning publisher waits meanwhile.
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The value of a record of the kind [`RecordKind::STREAM_END`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamEnd {
+    /// The epoch in which the stream ended. A later stream has a later one.
+    epoch: u64,
+}
+
+impl StreamEnd {
+    /// None if a later build wrote what this one cannot read.
+    #[must_use]
+    pub fn from_record(record: &Record) -> Option<Self> {
+        serde_json::from_slice(&record.value.0).ok()
+    }
+}
+
+/// Waits until the room's stream has ended, and then stores that unless there is no other node.
+pub(super) async fn store_when_ended(client: &Client, room: &Room) {
+    let mut facts = room.watch_facts();
+    let has_ended = || room.feed().announced().status() == Status::Ended;
+    if facts.wait_for(|it| !it.has_stream() && has_ended()).await.is_err() {
+        return;
+    }
+    // Older control nodes refuse the record.
+    let is_upgraded =
+        client.facts().borrow().as_ref().is_some_and(|it| it.is_upgraded_to(base::Release::V0_3));
+    if !is_upgraded || client.nodes().borrow().nodes.len() < 2 {
+        return;
+    }
+    let end = StreamEnd { epoch: room.epoch().0 };
+    let value = serde_json::to_vec(&end).ok().map(|json| RecordValue(json.into()));
+    let (kind, until_s) = (RecordKind::STREAM_END, base::clock::unix_s() + LIFETIME_S);
+    // Boxed: every open room holds this future.
+    let storing = Box::pin(client.set_record_until(room.id(), kind, RECORD_ID, value, until_s, 1));
+    storing.await.unwrap_or_else(|error| debug!(%error, "end of the stream not recorded"));
+}
+
+/// Whether `past` is of a stream that is known to have ended. An ordinary failover does not wait for the response.
+pub(super) async fn has_ended(client: &Client, room: &RoomId, past: &Past) -> bool {
+    if past.age_ms < CUT_OFF_MS {
+        return false;
+    }
+    let patience = || client.patience(READ_TIMEOUT);
+    let read = within(READ_TIMEOUT, patience, client.records(room, RecordKind::STREAM_END, 0));
+    let records = read.await.ok().and_then(Result::ok).unwrap_or_default();
+    let mut ends = records.iter().filter_map(StreamEnd::from_record);
+    ends.any(|end| past.manifest.head().epoch.0 <= end.epoch)
+}
