@@ -2,6 +2,9 @@
 //!
 //! While a queue forms on the path, packets arrive at the rate of the link, so that rate is measured rather than
 //! searched. Otherwise the estimate grows for as long as video waits for it. Random loss changes nothing.
+//!
+//! Some paths stall and then catch up: TCP to a TURN server after each loss, or a radio link. Their windows are long
+//! enough to include both, and only a delay that no stall explains is a queue.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -28,6 +31,15 @@ const USED: f64 = 0.9;
 /// Arrivals that are judged together.
 const WINDOW_US: i64 = 100_000;
 const WINDOW_PACKETS: u32 = 6;
+/// Pause of the sender that ends a window, whose rate would otherwise be too low.
+const IDLE_US: i64 = 300_000;
+/// Rise of the delay from one packet to the next that is a stall: at the lowest rate, a packet takes less.
+const STALL_US: i64 = 110_000;
+/// Stalls in a window, and the longest that counts in full.
+const WINDOW_STALLS: i64 = 3;
+const MAX_STALL_US: i64 = 700_000;
+/// Windows that a long one stands for at most when the rate grows.
+const MAX_STEPS: i64 = 4;
 /// Queueing delays up to which the rate may grow, from which a growing queue is congestion, and from which any is.
 const SHORT_QUEUE_US: i64 = 30_000;
 const GROWING_QUEUE_US: i64 = 40_000;
@@ -58,8 +70,13 @@ pub(super) struct Estimate {
     unreported: Option<VecDeque<(i64, u32)>>,
     first: u64,
     window: Option<Window>,
+    /// When the last reported packet was sent.
+    reported_us: i64,
     /// The least delays of the current period and the one before, and the current one's number.
     base_us: ([i64; 2], i64),
+    /// The longest stalls of the same periods, and the delay of the last packet.
+    stalls_us: [i64; 2],
+    last_delay_us: Option<i64>,
     /// Whether something has waited for the rate since the last judgement.
     is_limited: bool,
     congested: Option<Instant>,
@@ -97,7 +114,10 @@ impl Estimate {
             unreported: has_feedback.then(VecDeque::new),
             first: 1,
             window: None,
+            reported_us: 0,
             base_us: ([i64::MAX; 2], 0),
+            stalls_us: [0; 2],
+            last_delay_us: None,
             is_limited: false,
             congested: None,
             lost: None,
@@ -152,6 +172,7 @@ impl Estimate {
             };
             let delay_us = arrival_us - sent_us;
             self.note_delay(sent_us, delay_us);
+            let window_us = WINDOW_US.max(self.stall_us() * WINDOW_STALLS);
             let Some(window) = &mut self.window else {
                 self.window = Some(Window::after(arrival_us, delay_us));
                 continue;
@@ -159,7 +180,7 @@ impl Estimate {
             window.least_delay_us = window.least_delay_us.min(delay_us);
             (window.bytes, window.packets) =
                 (window.bytes.saturating_add(bytes), window.packets + 1);
-            if arrival_us - window.arrival_us >= WINDOW_US && window.packets >= WINDOW_PACKETS {
+            if arrival_us - window.arrival_us >= window_us && window.packets >= WINDOW_PACKETS {
                 let window = std::mem::replace(window, Window::after(arrival_us, delay_us));
                 self.judge(&window, arrival_us, delay_us, is_limited, now);
                 is_judged = true;
@@ -175,8 +196,9 @@ impl Estimate {
         let sent = *unreported.get(skipped)?;
         unreported.drain(..=skipped);
         self.first += skipped as u64 + 1;
-        // A report is lost, so the window would lack bytes.
-        self.window = self.window.filter(|_| skipped == 0);
+        let is_idle = sent.0 - std::mem::replace(&mut self.reported_us, sent.0) > IDLE_US;
+        // If a report is lost, the window would lack bytes.
+        self.window = self.window.filter(|_| skipped == 0 && !is_idle);
         Some(sent)
     }
 
@@ -184,8 +206,17 @@ impl Estimate {
         let ([current, before], period) = &mut self.base_us;
         if std::mem::replace(period, sent_us / BASE_PERIOD_US) != *period {
             *before = std::mem::replace(current, delay_us);
+            self.stalls_us = [0, self.stalls_us[0]];
         }
         *current = delay_us.min(*current);
+        let rise_us = delay_us - self.last_delay_us.replace(delay_us).unwrap_or(delay_us);
+        if rise_us > STALL_US {
+            self.stalls_us[0] = self.stalls_us[0].max(rise_us.min(MAX_STALL_US));
+        }
+    }
+
+    fn stall_us(&self) -> i64 {
+        self.stalls_us[0].max(self.stalls_us[1])
     }
 
     /// Judges a window, whose last packet has this arrival and delay.
@@ -198,33 +229,39 @@ impl Estimate {
         now: Instant,
     ) {
         let base_us = self.base_us.0[0].min(self.base_us.0[1]);
-        let (queue_us, least_us) = (delay_us - base_us, window.least_delay_us - base_us);
+        let (stall_us, least_us) = (self.stall_us(), window.least_delay_us - base_us);
         let growth_us = delay_us - window.delay_us;
+        let (queue_us, is_growing) = match stall_us {
+            0 => (delay_us - base_us, growth_us > GROWTH_US),
+            _ => (least_us, false),
+        };
+        let steps = (stall_us * WINDOW_STALLS / WINDOW_US).clamp(1, MAX_STEPS) as u32;
         let delivered_bps = f64::from(window.bytes) * 8e6 / (arrival_us - window.arrival_us) as f64;
         let loss = f64::from(window.losses) / f64::from(window.losses + window.packets);
         // A delay that stands although the link is not filled is that of a longer route.
         if least_us > SHORT_QUEUE_US && growth_us.abs() <= LEVEL_US {
             self.base_us.0 = self.base_us.0.map(|it| it.max(base_us + least_us / 4));
         }
-        if queue_us > GROWING_QUEUE_US && growth_us > GROWTH_US
-            || least_us > if self.is_probing() { GROWING_QUEUE_US } else { STANDING_QUEUE_US }
+        if queue_us > GROWING_QUEUE_US && is_growing
+            || least_us - stall_us
+                > if self.is_probing() { GROWING_QUEUE_US } else { STANDING_QUEUE_US }
             || loss > CONGESTED_LOSS && window.losses >= CONGESTED_LOSSES
         {
             return self.reduce_to(delivered_bps, now);
         }
         self.rate_bps = self.rate_bps.max(delivered_bps * USED).min(MAX_BPS);
         if self.is_probing() && self.rate_bps >= self.goal.0 {
-            self.goal.2 += 1;
+            self.goal.2 += steps;
             self.probe = if self.goal.2 < PROBE_WINDOWS { Probe::Running } else { Probe::Passed };
-        } else if is_limited && queue_us < SHORT_QUEUE_US && growth_us <= GROWTH_US {
+        } else if is_limited && queue_us < SHORT_QUEUE_US && !is_growing {
             let is_ample = self.rate_bps >= self.stream_bps * AMPLE_MULTIPLE;
-            let growth = match self.congested {
+            let growth: f64 = match self.congested {
                 None => FAST_GROWTH,
                 Some(_) if self.is_probing() => PROBE_GROWTH,
                 Some(at) if is_ample && now < at + GROWTH_PAUSE => 1.0,
                 Some(_) => SLOW_GROWTH,
             };
-            self.rate_bps = (self.rate_bps * growth).min(MAX_BPS);
+            self.rate_bps = (self.rate_bps * growth.powi(steps.cast_signed())).min(MAX_BPS);
         }
     }
 

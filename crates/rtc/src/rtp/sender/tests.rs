@@ -20,10 +20,12 @@ pub(in crate::rtp) struct Link {
     pub(in crate::rtp) queue_ms: u64,
     /// The link stands still for so long, twice a second, as a mobile one does.
     pub(in crate::rtp) pause_ms: u64,
+    /// A lost packet is sent again and holds up those behind it, as in TCP.
+    pub(in crate::rtp) is_reliable: bool,
 }
 
 pub(in crate::rtp) const FAST: Link =
-    Link { kbps: 100_000, rtt_ms: 80, loss: 0.0, queue_ms: 100, pause_ms: 0 };
+    Link { kbps: 100_000, rtt_ms: 80, loss: 0.0, queue_ms: 100, pause_ms: 0, is_reliable: false };
 
 pub(in crate::rtp) struct World {
     pub(in crate::rtp) link: Link,
@@ -116,7 +118,7 @@ impl World {
     }
 
     fn send(&mut self) {
-        let (now, Link { kbps, rtt_ms, loss, queue_ms, .. }) = (self.now(), self.link);
+        let (now, Link { kbps, rtt_ms, loss, queue_ms, is_reliable, .. }) = (self.now(), self.link);
         self.sender.poll_report(now);
         self.sender.poll(now, &mut |packet| {
             let bytes = (packet.payload.concat().len() + OVERHEAD_BYTES) as u64;
@@ -126,8 +128,11 @@ impl World {
             }
             self.busy_until =
                 self.busy_until.max(now) + Duration::from_micros(bytes * 8_000 / kbps);
-            if !self.rng.random_bool(loss) {
-                let at = self.busy_until + Duration::from_millis(rtt_ms / 2);
+            let is_lost = self.rng.random_bool(loss);
+            if !is_lost || is_reliable {
+                let repair_ms =
+                    if is_lost { self.rng.random_range(rtt_ms..rtt_ms * 3 / 2) } else { 0 };
+                let at = self.busy_until + Duration::from_millis(rtt_ms / 2 + repair_ms);
                 self.packets.push_back((at, packet.header, packet.index, packet.payload.concat()));
             }
         });
@@ -146,7 +151,7 @@ impl World {
             self.video.extend((frame.kind == Kind::Video).then_some((frame, delay_ms)));
         }
         while let Some(compound) = self.receiver.poll_feedback(now) {
-            if !self.rng.random_bool(self.link.loss) {
+            if self.link.is_reliable || !self.rng.random_bool(self.link.loss) {
                 self.feedback
                     .push_back((now + Duration::from_millis(self.link.rtt_ms / 2), compound));
             }
@@ -216,6 +221,28 @@ fn loss_pauses_and_a_longer_route_do_not_starve_the_stream() {
                 assert!(world.downlink().backlog.as_millis() < 600, "{:?}", world.link);
             }
         }
+    }
+}
+
+#[test]
+fn stalls_of_tcp_are_no_congestion_but_its_queue_is() {
+    let tcp = Link { rtt_ms: 300, loss: 0.01, queue_ms: 10_000, is_reliable: true, ..FAST };
+    for seed in 0..8 {
+        let mut world = World::new(tcp, 900, true, seed);
+        for _ in 0..400 {
+            world.run(100);
+            assert!(world.downlink().backlog.as_millis() < 600, "{seed}: {:?}", world.downlink());
+        }
+        world.link.kbps = 500;
+        world.run(5_000);
+        let downlink = world.downlink();
+        assert!(downlink.is_full && downlink.rate_bps < 700_000, "{seed}: {downlink:?}");
+        world.sender.discard_video();
+        (world.video_kbps, world.link) = (0, tcp);
+        world.run(6_000);
+        world.sender.probe(1_250_000, world.now());
+        world.run(8_100);
+        assert_eq!(world.downlink().probe, Probe::Passed, "{seed}");
     }
 }
 
