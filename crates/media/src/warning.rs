@@ -82,6 +82,8 @@ pub enum Warning {
     TimestampJump,
     /// Packets were lost lately and not retransmitted in time.
     PacketLoss,
+    /// The same over WebRTC, which has no latency to set.
+    WebRtcLoss,
     /// So many are lost that there is no video.
     VideoLost,
     /// A WebRTC publisher's key frames are too far apart. A browser sends them as often as its uplink allows.
@@ -121,14 +123,14 @@ impl Warning {
             Self::EqualTimestamps => "equal_timestamps",
             Self::NoKeyFrame => "no_key_frame",
             Self::NoSound => "no_sound",
-            Self::NoPicture => "no_picture",
+            Self::NoPicture | Self::VideoLost => "no_picture",
             Self::Starved => "starved",
             Self::Disconnected => "disconnected",
             Self::Reconnects(_) => "reconnects",
             Self::OpenGop => "open_gop",
             Self::Interlaced => "interlaced",
             Self::TimestampJump => "timestamp_jump",
-            Self::PacketLoss | Self::VideoLost => "packet_loss",
+            Self::PacketLoss | Self::WebRtcLoss => "packet_loss",
             Self::UnalignedTrack(_) => "unaligned_track",
             Self::BackupLost => "backup_lost",
             Self::MainLost => "main_lost",
@@ -239,7 +241,10 @@ impl std::fmt::Display for Warning {
                 f.write_str("timestamps jump: check the encoder's source and clock")
             }
             Self::PacketLoss => f.write_str("packet loss: lower the bit rate or raise SRT latency"),
-            Self::VideoLost => f.write_str("packet loss has stopped the video: lower the bit rate"),
+            Self::WebRtcLoss => {
+                f.write_str("packet loss: lower the bit rate or use a better connection")
+            }
+            Self::VideoLost => f.write_str("no video, because too many packets are lost"),
             Self::RareKeyFrames => f.write_str(
                 "few key frames: a browser needs a faster uplink, an encoder an interval of 1–2 s",
             ),

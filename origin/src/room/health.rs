@@ -157,9 +157,15 @@ impl Monitor {
                 since(stamp) > JUMP_MS + now_ms.saturating_sub(at_ms).cast_signed()
             };
             if step < 0 || self.last.iter().flatten().all(is_ahead) {
-                self.faults.raise(Warning::TimestampJump, until_ms);
+                // WebRTC gives up on lost packets late, and then skips ahead.
+                let is_loss = step > 0 && self.is_webrtc();
+                let fault = if is_loss { Warning::PacketLoss } else { Warning::TimestampJump };
+                self.faults.raise(fault, until_ms);
             }
-            self.key_frame = None;
+            // The step is no part of the GOP, and what follows it is no leading picture.
+            if let (TrackId::Video, Some((stamp, _))) = (sample.track, self.key_frame) {
+                self.key_frame = Some((stamp.wrapping_add_signed(step as i32), i32::MIN));
+            }
         }
         self.last[sample.track as usize] = Some((sample.timestamp_ms, now_ms));
         match (sample.track, self.key_frame) {
@@ -205,12 +211,20 @@ impl Monitor {
                     NoPicture | NoKeyFrame | KeyFrameInterval | FrameRate { .. } | PacketLoss
                 )
             });
-            out.push(if lacks_video { Warning::VideoLost } else { PacketLoss });
+            out.extend(lacks_video.then_some(Warning::VideoLost).into_iter().chain([PacketLoss]));
         }
-        // Only WebRTC has no fixed latency.
-        for warning in out.iter_mut().filter(|it| **it == KeyFrameInterval) {
-            *warning = uplink.latency_ms.map_or(Warning::RareKeyFrames, |_| KeyFrameInterval);
+        for warning in out.iter_mut().filter(|_| self.is_webrtc()) {
+            match warning {
+                KeyFrameInterval => *warning = Warning::RareKeyFrames,
+                PacketLoss => *warning = Warning::WebRtcLoss,
+                _ => {}
+            }
         }
+    }
+
+    /// Only WebRTC has no fixed latency.
+    fn is_webrtc(&self) -> bool {
+        self.uplink.is_some_and(|uplink| uplink.latency_ms.is_none())
     }
 }
 
@@ -254,6 +268,8 @@ mod tests {
         let gop = |frames: u32| judge((0..frames).map(|n| (u64::from(n) * 40, Video, n * 40, 0)));
         assert!(gop(100).is_empty());
         assert_eq!(gop(110), ["key_frame_interval"]);
+        let slides = [0, 2_000, 3_000, 4_000, 5_000, 6_000, 7_000];
+        assert_eq!(judge(slides.map(|ms| (ms.into(), Video, ms, 0))), ["key_frame_interval"]);
         assert!(judge([(0, Video, 0, 40), (40, Video, 40, 80), (80, Video, 80, 0)]).is_empty());
         assert_eq!(judge([(0, Video, 0, 80), (40, Video, 40, 0)]), ["open_gop"]);
     }
@@ -275,20 +291,34 @@ mod tests {
 
     #[test]
     fn packet_loss_is_named_instead_of_the_camera() {
-        use Warning::{KeyFrameInterval, NoPicture, PacketLoss, RareKeyFrames, VideoLost};
+        use Warning::{KeyFrameInterval, NoPicture, RareKeyFrames, VideoLost, WebRtcLoss};
         for (loss_permille, unrecovered, found, expected) in [
-            (10, 0, NoPicture, NoPicture),
-            (10, 1, NoPicture, VideoLost),
-            (200, 0, NoPicture, VideoLost),
-            (10, 1, KeyFrameInterval, PacketLoss),
-            (0, 0, KeyFrameInterval, RareKeyFrames),
+            (10, 0, NoPicture, &[NoPicture][..]),
+            (10, 1, NoPicture, &[VideoLost, WebRtcLoss]),
+            (200, 0, NoPicture, &[VideoLost, WebRtcLoss]),
+            (10, 1, KeyFrameInterval, &[WebRtcLoss]),
+            (0, 0, KeyFrameInterval, &[RareKeyFrames]),
         ] {
             let (mut monitor, mut warnings) = (Monitor::default(), vec![found]);
             monitor.note_uplink(0, Uplink::default());
             monitor.note_uplink(1, Uplink { loss_permille, unrecovered, ..Uplink::default() });
             monitor.warnings(true, &mut warnings);
-            assert_eq!(warnings, [expected]);
+            assert_eq!(warnings, expected);
         }
+        assert_eq!(VideoLost.code(), NoPicture.code(), "alerts on missing video still fire");
+    }
+
+    #[test]
+    fn gap_in_a_webrtc_stream_is_loss() {
+        let mut monitor = Monitor::default();
+        monitor.note_uplink(0, Uplink::default());
+        for timestamp_ms in [0, 2_000] {
+            let (track, payload) = (Audio, bytes::Bytes::new());
+            let sample =
+                Sample { track, timestamp_ms, cts_ms: 0, key: true, payload, message_number: 0 };
+            monitor.note(0, &sample);
+        }
+        assert_eq!(codes(&monitor), ["packet_loss"]);
     }
 
     #[test]
