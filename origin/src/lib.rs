@@ -196,7 +196,7 @@ impl Origin {
         let rtmp = rtmp.map_err(|source| Error::Listen { address, source })?;
         let opener =
             AbortOnDropHandle::new(tokio::spawn(registry::pulled::keep_open(Arc::clone(&rooms))));
-        let whip = Whip::new(entrance(&publisher));
+        let whip = Whip::new(entrance(&publisher), publisher.settings.clone());
         Ok(Self { rooms, replicate, sequencers, publisher, rtmp, srt: None, whip, opener })
     }
 

@@ -168,7 +168,7 @@ sections! {
         tcp: bool = "true",
         /// Moves a WHEP viewer whose link is too slow to a [lower rendition or audio
         /// alone](../publish/webrtc.md#slow-links), and back. Also starts a rendition for WHEP viewers of a stream with
-        /// B-frames. `init` sets `true`.
+        /// B-frames, and makes renditions of simulcast layers. `init` sets `true`.
         adapt: bool = "false",
         /// [STUN and TURN servers](../publish/webrtc.md#restricted-networks) that clients are told of, such as
         /// `turns:turn.example.org:443`.

@@ -26,6 +26,7 @@ use wire::webrtc::{Publish, Response};
 
 use self::frames::Frames;
 use super::entrance::{Entrance, Opened};
+use crate::LiveSettings;
 use crate::ingest::{End, Publication, PublishRequest};
 use crate::metrics::Counted;
 
@@ -42,15 +43,16 @@ const LOG_PERIOD: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Whip {
     entrance: Arc<Entrance>,
+    settings: LiveSettings,
     log_limit: LogLimit,
     tasks: TaskTracker,
     shutdown: CancellationToken,
 }
 
 impl Whip {
-    pub(crate) fn new(entrance: Arc<Entrance>) -> Arc<Self> {
+    pub(crate) fn new(entrance: Arc<Entrance>, settings: LiveSettings) -> Arc<Self> {
         let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
-        Arc::new(Self { entrance, log_limit: LogLimit::new(LOG_PERIOD), tasks, shutdown })
+        Arc::new(Self { entrance, settings, log_limit: LogLimit::new(LOG_PERIOD), tasks, shutdown })
     }
 
     /// Closes all sessions.
@@ -78,7 +80,8 @@ impl Whip {
             opened.map_err(|refusal| (status(refusal.reason, has_credentials), refusal))?;
         info!(%room, "push accepted");
         connection.restart_timeout();
-        let session = Session { entrance: Arc::clone(&self.entrance), connection };
+        let keeps_layers = self.settings.borrow().webrtc.adapt;
+        let session = Session { entrance: Arc::clone(&self.entrance), connection, keeps_layers };
         self.tasks.spawn(session.run(opened, self.shutdown.clone()).instrument(Span::current()));
         Ok(response)
     }
@@ -158,6 +161,8 @@ fn ending(end: &rtc::End) -> Ending {
 struct Session {
     entrance: Arc<Entrance>,
     connection: Box<Connection>,
+    /// Whether the smaller layers of simulcast become renditions, in place of a transcoder's.
+    keeps_layers: bool,
 }
 
 impl Session {
@@ -198,7 +203,7 @@ impl Session {
 
     async fn carry(&mut self, publication: &mut Publication) -> Ending {
         publication.convert_webrtc_audio().await;
-        let (mut frames, mut packets) = (Frames::default(), Vec::<Packet>::new());
+        let (mut frames, mut packets) = (Frames::new(self.keeps_layers), Vec::<Packet>::new());
         let mut last_media = Instant::now();
         loop {
             let event = tokio::select! {

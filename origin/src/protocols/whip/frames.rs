@@ -26,7 +26,8 @@ const MICROSECONDS: NonZeroU32 = NonZeroU32::new(1_000_000).expect("not zero");
 pub(super) struct Frames {
     synchronizer: Synchronizer,
     layers: Layers,
-    simulcast: Simulcast,
+    /// None if only the largest layer is wanted.
+    simulcast: Option<Simulcast>,
     decode_times: DecodeTimes,
     pub(super) key_frames: KeyFrames,
     /// The time of the newest audio.
@@ -39,6 +40,10 @@ pub(super) struct Frames {
 }
 
 impl Frames {
+    pub(super) fn new(keeps_layers: bool) -> Self {
+        Self { simulcast: keeps_layers.then(Simulcast::default), ..Self::default() }
+    }
+
     /// Appends the packets for a frame that is complete at `now`. Returns whether video was lost before it.
     pub(super) fn take(&mut self, frame: Frame, now: Instant, out: &mut Vec<Packet>) -> bool {
         if frame.kind == Kind::Audio {
@@ -52,7 +57,11 @@ impl Frames {
                 return self.take_video(Frame { follows_loss: false, ..frame }, now, out);
             }
             Choice::NeedKey => self.key_frames.need(),
-            Choice::Skip => self.simulcast.take(frame, out),
+            Choice::Skip => {
+                if let Some(simulcast) = &mut self.simulcast {
+                    simulcast.take(frame, out);
+                }
+            }
         }
         false
     }
@@ -92,7 +101,9 @@ impl Frames {
         let (timing, data) =
             (Timing { dts, pts, timescale: MICROSECONDS }, Bytes::from_owner(data.clone()));
         out.push(Packet::Frame { track: 0, codec: Codec::Avc, timing, key: is_key, data });
-        self.simulcast.follow(&frame, timing, out);
+        if let Some(simulcast) = &mut self.simulcast {
+            simulcast.follow(&frame, timing, out);
+        }
         is_lost
     }
 
@@ -120,7 +131,7 @@ mod tests {
 
     impl Publisher {
         fn new() -> Self {
-            Self(Frames::default(), Instant::now())
+            Self(Frames::new(true), Instant::now())
         }
 
         /// A frame that is captured at `ms`. One with parameter sets is a key frame.
@@ -199,6 +210,17 @@ mod tests {
             Vec::from_iter(own.filter_map(|it| Some((it.time_us()? + 500) / 1_000)))
         };
         assert_eq!([times_ms(0), times_ms(1)], [[0, 80, 160, 2_000], [0, 40, 80, 2_000]]);
+    }
+
+    #[test]
+    fn smaller_layer_is_dropped_unless_it_is_wanted() {
+        for (keeps_layers, tracks) in [(false, &[0][..]), (true, &[0, 1])] {
+            let (mut it, mut out) = (Publisher(Frames::new(keeps_layers), Instant::now()), vec![]);
+            for (source, sets) in [(2, LARGE), (1, SMALL)] {
+                it.0.take(it.frame(Kind::Video, source, 0, sets), it.1, &mut out);
+            }
+            assert_eq!(Vec::from_iter(out.iter().filter_map(|it| Some(it.track()?.1))), tracks);
+        }
     }
 
     #[test]
