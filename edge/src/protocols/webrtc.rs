@@ -96,14 +96,7 @@ pub(crate) async fn answer(
         app.refuse(Refusal::Unauthorized);
         return reply::foreign();
     }
-    // A class shares an address. A viewer's offer is charged as a join at its admission.
-    let operation = match (resource.endpoint.starts_with("/whep/"), caller.method) {
-        (true, &Method::POST) => None,
-        (true, _) => Some(Operation::Join),
-        (false, _) => Some(Operation::RouteLookup),
-    };
-    let account = app.config.limits.address(caller.peer.ip());
-    if let Some(reply) = operation.and_then(|operation| app.charge(operation, &[account])) {
+    if let Some(reply) = charge(app, caller, resource) {
         return reply;
     }
     let room = &resource.room;
@@ -132,6 +125,20 @@ pub(crate) async fn answer(
         (method, _) => Response::new(405, format!("{method} is not allowed here")),
     };
     reply_of(app, caller, resource, response)
+}
+
+/// The refusal of a request over its rate limit. A class shares an address, so viewers also have the larger budget of
+/// joins. Their offers are charged to it at the admission.
+fn charge(app: &App, caller: &Caller<'_>, resource: &Resource<'_>) -> Option<Reply> {
+    let accounts = [app.config.limits.address(caller.peer.ip())];
+    if resource.endpoint.starts_with("/whip/") {
+        return app.charge(Operation::RouteLookup, &accounts);
+    }
+    let is_offer = caller.method == Method::POST && resource.session.is_none();
+    if is_offer || app.sessions.charge(Operation::RouteLookup, &accounts).is_ok() {
+        return None;
+    }
+    app.charge(Operation::Join, &accounts)
 }
 
 /// The body, which must be of the type `expected`; its parameters are ignored.

@@ -153,6 +153,36 @@ async fn first_viewer_of_b_frames_starts_a_rendition_and_adapts_down_to_audio() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs ffmpeg"]
+async fn viewer_moves_to_a_rendition_when_the_publisher_returns_with_b_frames() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = dev(data.path(), &["transcode.ladder=180p@300k"]).await?;
+    let srt = ready.srt.context("SRT")?;
+    let mut pushing = push_srt(srt, "streamid=live/c", H264)?;
+    let mut viewer = Viewer::join(ready.http[0], "/whep/live/c").await?;
+    viewer.watch(25).await?;
+    pushing.kill().await?;
+    let _pushing = push_srt(srt, "streamid=live/c", "-c:v libx264 -preset superfast")?;
+    viewer.watch(100).await?;
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
+async fn viewers_are_refused_after_one_has_waited_in_vain_for_a_rendition() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = dev(data.path(), &["transcode.ladder=180p"]).await?;
+    let off = json!({"enabled": false});
+    ensure!(http::put(ready.admin, "/api/v1/rooms/live/c/transcoding", &off).await?.status < 300);
+    let options = "-c:v libx264 -preset superfast";
+    let _pushing = push_srt(ready.srt.context("SRT")?, "streamid=live/c", options)?;
+    Viewer::join(ready.http[0], "/whep/live/c").await?.until_closed().await?;
+    let response = offer(ready.http[0], "/whep/live/c").await?;
+    ensure!(response.status == 422 && response.text().contains("B-frames"), "{}", response.text());
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
 async fn class_behind_one_address_joins_at_once_and_again() -> Result<()> {
     let data = tempfile::tempdir()?;
     let settings = ["http.trusted_proxies=127.0.0.0/8", "limits.questions_per_address=300"];

@@ -66,19 +66,27 @@ impl Delivery {
 
     /// Returns the end of the connection; none if the server has ended the session.
     pub(super) async fn run(&mut self) -> Option<End> {
-        let (watched, followed, wanted) =
-            (Arc::clone(&self.session), Arc::clone(&self.hub), self.wanted);
+        let (watched, followed) = (Arc::clone(&self.session), Arc::clone(&self.hub));
         let mut ended = Signal::new(async move {
             tokio::select! {
                 _ = watched.ended() => {}
-                () = followed.ended(wanted) => {}
+                () = followed.ended() => {}
             }
         });
+        let followed = Arc::clone(&self.hub);
+        let mut unplayable = Signal::new(async move { followed.video_unplayable().await });
         let end = loop {
             let link = self.connection.downlink();
             tokio::select! {
                 biased;
                 () = &mut ended => break None,
+                () = &mut unplayable, if self.wanted.video => {
+                    if !self.ladder.as_mut().is_some_and(Ladder::await_substitute) {
+                        break None;
+                    }
+                    self.wanted.video = false;
+                    self.stop_video();
+                }
                 event = self.connection.next() => match event {
                     Ok(Event::Connected) => self.begin(),
                     Ok(Event::PictureLoss) => self.restart_gop(),
@@ -167,7 +175,8 @@ impl Delivery {
         match step {
             Some(Step::Down(bps)) => {
                 self.connection.discard_video();
-                match self.ladder.as_mut().is_some_and(|ladder| ladder.step_down(bps)) {
+                let has_sound = self.wanted.audio && self.hub.has_sound();
+                match self.ladder.as_mut().is_some_and(|ladder| ladder.step_down(bps, has_sound)) {
                     true => self.stop_video(),
                     false => self.playout.skip(),
                 }

@@ -98,12 +98,15 @@ impl Hub {
         if has_audio { self.playable(Wanted { video: false, audio: true }).await } else { Ok(()) }
     }
 
-    /// Resolves when the stream has ended, or its video has become unplayable. Audio that fails may return.
-    pub(super) async fn ended(&self, wanted: Wanted) {
-        let is_over = |state: &State| {
-            state.has_ended || wanted.video && matches!(state.video, Track::Unplayable(_))
-        };
-        let _ = self.shared.state.subscribe().wait_for(is_over).await;
+    /// Resolves when the stream has ended.
+    pub(super) async fn ended(&self) {
+        let _ = self.shared.state.subscribe().wait_for(|state| state.has_ended).await;
+    }
+
+    /// Resolves when the video has become unplayable, as when its publisher returns with B-frames.
+    pub(super) async fn video_unplayable(&self) {
+        let is_unplayable = |state: &State| matches!(state.video, Track::Unplayable(_));
+        let _ = self.shared.state.subscribe().wait_for(is_unplayable).await;
     }
 
     /// Whether its video has ended or become unplayable.
@@ -120,8 +123,8 @@ impl Hub {
         wanted.video && self.shared.state.borrow().video == Track::Playable
     }
 
-    pub(super) fn has_audio(&self, wanted: Wanted) -> bool {
-        wanted.audio && self.shared.state.borrow().audio == Track::Playable
+    pub(super) fn has_sound(&self) -> bool {
+        self.shared.packetizer.lock().has_sound()
     }
 
     pub(super) fn video(&self) -> Video {

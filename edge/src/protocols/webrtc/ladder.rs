@@ -67,23 +67,27 @@ pub(super) struct Ladder {
     stream: Viewing,
     /// The name of the highest; none while the first that WebRTC can carry is awaited.
     top: Option<String>,
-    has_audio: bool,
     /// The rendition that is shown or being opened; none for audio alone.
     current: Option<String>,
     opening: Option<BoxFuture<'static, Option<Opened>>>,
 }
 
 impl Ladder {
-    pub(super) fn new(
-        rooms: Arc<Rooms>,
-        stream: Viewing,
-        top: Option<&str>,
-        has_audio: bool,
-    ) -> Self {
+    pub(super) fn new(rooms: Arc<Rooms>, stream: Viewing, top: Option<&str>) -> Self {
         let top = top.map(str::to_owned);
         let opening =
             top.is_none().then(|| await_substitute(rooms.clone(), stream.clone()).boxed());
-        Self { rooms, stream, current: top.clone(), top, has_audio, opening }
+        Self { rooms, stream, current: top.clone(), top, opening }
+    }
+
+    /// Leaves a stream that WebRTC can no longer carry for a rendition. Returns false if none can be expected.
+    pub(super) fn await_substitute(&mut self) -> bool {
+        let (rooms, stream) = (Arc::clone(&self.rooms), self.stream.clone());
+        let is_expected =
+            substitute(&stream).is_some() || may_start_substitute(&stream, rooms.source());
+        (self.top, self.current) = (None, None);
+        self.opening = Some(await_substitute(rooms, stream).boxed());
+        is_expected
     }
 
     /// Whether the viewer has had any rendition.
@@ -122,13 +126,14 @@ impl Ladder {
         rungs[..above].last().into_iter().for_each(|rung| self.open(rung));
     }
 
-    /// Leaves the current rendition for the best that needs at most `bps`. Returns false if there is nothing lower.
-    pub(super) fn step_down(&mut self, bps: u64) -> bool {
+    /// Leaves the current rendition for the best that needs at most `bps`. Returns false if there is nothing lower;
+    /// audio alone counts only for a viewer that `has_sound`.
+    pub(super) fn step_down(&mut self, bps: u64, has_sound: bool) -> bool {
         let (rungs, above) = self.rungs();
         let lower = rungs.get(above + 1..).unwrap_or_default();
-        match Rung::fitting(lower, bps).filter(|rung| rung.needed_bps() <= bps || !self.has_audio) {
+        match Rung::fitting(lower, bps).filter(|rung| rung.needed_bps() <= bps || !has_sound) {
             Some(rung) => self.open(rung),
-            None if self.has_audio => self.leave(),
+            None if has_sound => self.leave(),
             None => return false,
         }
         true

@@ -23,6 +23,9 @@ const MIN_RATE_TICKS: u64 = 90_000;
 const ORDERED_FRAMES: u32 = 8;
 /// Samples by which audio may go back as a repetition. More is a new timeline, from a home that lacks the past.
 const MAX_REPEATED_SAMPLES: u64 = 2 * media::codec::opus::SAMPLE_RATE as u64;
+/// Largest Opus packet of silence, without the zeros that pad it, and the samples of that after which a room is silent.
+const MAX_SILENCE_BYTES: usize = 12;
+const SILENT_SAMPLES: u64 = 10 * media::codec::opus::SAMPLE_RATE as u64;
 const B_FRAMES: &str = "the video has B-frames, which WebRTC players cannot decode; disable them in the encoder, or transcode the room";
 
 /// The packets of one frame.
@@ -68,6 +71,8 @@ pub(super) struct Packetizer {
     /// The last time of each track.
     last_video: Option<u64>,
     last_audio: Option<u64>,
+    /// The last time of audio that was not silence.
+    last_sound: Option<u64>,
     ordered_frames: u32,
     gop: Vec<Arc<Unit>>,
     gop_bytes: usize,
@@ -89,6 +94,13 @@ impl Packetizer {
             audio: converted.unwrap_or(&self.audio).clone(),
             has_ended: false,
         }
+    }
+
+    /// Whether there is something to hear. A muted microphone, or the filler of a missing track, is silence.
+    pub(super) fn has_sound(&self) -> bool {
+        let is_recent = |(sound, last): (u64, u64)| last.abs_diff(sound) < SILENT_SAMPLES;
+        self.state().audio == Track::Playable
+            && self.last_sound.zip(self.last_audio).is_some_and(is_recent)
     }
 
     /// The video since the last key frame; empty if that is too much.
@@ -196,6 +208,8 @@ impl Packetizer {
             return None;
         }
         self.last_audio = Some(time);
+        let is_sound = packet.iter().filter(|byte| **byte != 0).nth(MAX_SILENCE_BYTES).is_some();
+        self.last_sound = is_sound.then_some(time).or(self.last_sound);
         let (kind, payloads) = (Kind::Audio, [packet.into()].into());
         Some(Arc::new(Unit {
             kind,
@@ -294,5 +308,24 @@ mod tests {
         assert_eq!(audio(960_000), Some(late));
         assert_eq!(audio(900_000), None);
         assert!(audio(0).is_some() && audio(960).is_some(), "the timeline has restarted");
+    }
+
+    #[test]
+    fn silence_is_no_sound() {
+        let (mut packetizer, now) = (Packetizer::new(true), Instant::now());
+        packetizer.frame(&timed(Codec::Avc, 0, 0, true), now);
+        packetizer.opus(Opus::Available, now);
+        for (second, bytes, has_sound) in
+            [(0, 3, false), (1, 80, true), (10, 3, true), (11, 3, false)]
+        {
+            packetizer.opus(
+                Opus::Packet {
+                    time: second * 48_000,
+                    data: [vec![0xfc; bytes], vec![0; 200]].concat().into(),
+                },
+                now,
+            );
+            assert_eq!(packetizer.has_sound(), has_sound, "{second}");
+        }
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn start(
     let adapts = app.config.settings.webrtc.adapt && (is_waiting || hub.has_video(wanted));
     let ladder = app.rooms.view_open(&room.clone().into()).filter(|_| adapts).map(|stream| {
         let top = (!is_waiting).then(|| hub.rendition());
-        Ladder::new(Arc::clone(&app.rooms), stream, top, hub.has_audio(wanted))
+        Ladder::new(Arc::clone(&app.rooms), stream, top)
     });
     let wanted = Wanted { video: wanted.video && !(is_waiting && ladder.is_some()), ..wanted };
     connection.restart_timeout();
