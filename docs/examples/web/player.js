@@ -3064,6 +3064,8 @@ var Reception = class {
 	isFrozen = false;
 	/** Whether the edge has stopped the video for lack of bandwidth. */
 	isSoundOnly = false;
+	/** Whether the media comes over TCP from a TURN server, which drops what a stalled connection cannot take. */
+	isRelayedOverTcp = false;
 	/** Recent time in the jitter buffer. */
 	bufferS = null;
 	codecs = null;
@@ -3105,6 +3107,8 @@ var Reception = class {
 		const contactBytes = [...entries.values()].filter(({ type }) => type === "candidate-pair").reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0);
 		this.lastContactMs = contactBytes === this.contactBytes ? Math.max(this.lastContactMs, this.lastPacketMs) : nowMs;
 		this.contactBytes = contactBytes;
+		const pairId = [...entries.values()].find(({ type }) => type === "transport")?.selectedCandidatePairId ?? "";
+		this.isRelayedOverTcp = (entries.get(entries.get(pairId)?.localCandidateId ?? "")?.relayProtocol ?? "udp") !== "udp";
 		if (this.hasFrame) this.judge(nowMs);
 		this.bytes.read(nowMs, tracks.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0));
 		this.codecs = tracks.flatMap(({ codecId = "" }) => entries.get(codecId)?.mimeType?.split("/")[1] ?? []).join(", ") || null;
@@ -3245,6 +3249,10 @@ var WebRtcEngine = class {
 		else if (reception.undecodedMs(nowMs) > DECODE_LIMIT_MS) this.fail(source, {
 			kind: "unsupported",
 			detail: "video arrives, but no frame can be decoded"
+		});
+		else if (reception.isSoundOnly && reception.isRelayedOverTcp) this.fail(source, {
+			kind: "unsupported",
+			detail: "the TURN server does not carry the video"
 		});
 		else if (Math.min(ageMs, nowMs - reception.lastPacketMs) > SILENCE_LIMIT_MS) this.fail(source, null);
 		else if (reception.isPlayable && nowMs - reception.lastContactMs > LOST_PATH_MS && nowMs - source.restartedMs > RESTART_PAUSE_MS) {

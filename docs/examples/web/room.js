@@ -1202,7 +1202,8 @@ var WHY = {
 	4013: "The server is busy."
 };
 /** Why there is no chat. */
-function reasonOf({ until, code, way, isOffline }) {
+function reasonOf({ until, code, way, isOffline, isGuest = false }) {
+	if (until === null && code === 4003 && isGuest) return "This chat admits no guests. Open it with a token.";
 	if (until === null) return FINAL[code] ?? "This chat is closed to you.";
 	if (isOffline) return "You are offline.";
 	if (way === "http" && WHY[code] === void 0) return "The chat connection does not get through. Trying another way.";

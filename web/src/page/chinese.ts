@@ -213,6 +213,8 @@ export const CHINESE: Readonly<Record<string, string>> = {
   'That was refused.': '操作被拒绝。',
   'This page does not fit the server any more.': '页面版本已过期。',
   'Reload it to chat.': '请刷新后聊天。',
+  'This chat admits no guests.': '此聊天不对访客开放。',
+  'Open it with a token.': '请使用令牌打开。',
   'Your access to this chat has ended.': '聊天权限已过期。',
   'Open the room again from where you came.': '请从原入口重新进入。',
   'You were removed from this chat.': '你已被移出聊天室。',

@@ -9,6 +9,14 @@ const STOPPED_MS = 3_000;
 /** That counts as a stall for so long, and then as sound alone. */
 const STOPPED_STALL_MS = 750;
 
+/** What is read of other entries than those of tracks. */
+interface Details {
+  readonly mimeType?: string;
+  readonly selectedCandidatePairId?: string;
+  readonly localCandidateId?: string;
+  readonly relayProtocol?: string;
+}
+
 export class Reception {
   lastPacketMs = -Infinity;
   /** The same for any packet: the server sends reports every 300 ms while the room has no media. */
@@ -17,6 +25,8 @@ export class Reception {
   isFrozen = false;
   /** Whether the edge has stopped the video for lack of bandwidth. */
   isSoundOnly = false;
+  /** Whether the media comes over TCP from a TURN server, which drops what a stalled connection cannot take. */
+  isRelayedOverTcp = false;
   /** Recent time in the jitter buffer. */
   bufferS: number | null = null;
   codecs: string | null = null;
@@ -48,7 +58,7 @@ export class Reception {
   }
 
   read(report: RTCStatsReport, nowMs: number): void {
-    const entries = new Map<string, RTCInboundRtpStreamStats & { mimeType?: string }>();
+    const entries = new Map<string, RTCInboundRtpStreamStats & Details>();
     report.forEach((entry: RTCInboundRtpStreamStats) => entries.set(entry.id, entry));
     const tracks = [...entries.values()].filter(({ type, packetsReceived = 0 }) => type === 'inbound-rtp' && packetsReceived > 0);
     for (const track of tracks) {
@@ -64,6 +74,8 @@ export class Reception {
     const contactBytes = pairs.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0);
     this.lastContactMs = contactBytes === this.contactBytes ? Math.max(this.lastContactMs, this.lastPacketMs) : nowMs;
     this.contactBytes = contactBytes;
+    const pairId = [...entries.values()].find(({ type }) => type === 'transport')?.selectedCandidatePairId ?? '';
+    this.isRelayedOverTcp = (entries.get(entries.get(pairId)?.localCandidateId ?? '')?.relayProtocol ?? 'udp') !== 'udp';
     if (this.hasFrame) this.judge(nowMs);
     this.bytes.read(nowMs, tracks.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0));
     this.codecs = tracks.flatMap(({ codecId = '' }) => entries.get(codecId)?.mimeType?.split('/')[1] ?? []).join(', ') || null;

@@ -34,6 +34,18 @@ test('video that the edge stops is one stall, and then sound', () => {
   expect(watch((ms) => (ms === 0 ? ALL : ms < 4_000 ? 'audio' : 'video audio'), 5_000), 'also during a probe').toBe('............FFFsssss');
 });
 
+test.each([[undefined, false], ['udp', false], ['tcp', true], ['tls', true]])('a relay over %s is told from others', (relayProtocol, expected) => {
+  const entries = [
+    { id: 't', type: 'transport', selectedCandidatePairId: 'p' },
+    { id: 'p', type: 'candidate-pair', localCandidateId: 'used' },
+    { id: 'spare', type: 'local-candidate', relayProtocol: 'tls' },
+    { id: 'used', type: 'local-candidate', relayProtocol },
+  ];
+  const reception = new Reception();
+  reception.read(new Map(entries.map((entry) => [entry.id, entry])), 0);
+  expect(reception.isRelayedOverTcp).toBe(expected);
+});
+
 test('ICE servers are read from links, with commas and quotes in their credentials', () => {
   const header = '<stun:a.example>; rel=ice-server, </next>; rel="next", <turn:b.example?transport=tcp>; rel="ice-server"; username="1:t"; credential="a\\", <b>"';
   expect(iceServersOf(header)).toEqual([{ urls: 'stun:a.example' }, { urls: 'turn:b.example?transport=tcp', username: '1:t', credential: 'a", <b>' }]);

@@ -77,7 +77,7 @@ export function openPanel(
       counters: (counters) => panel.count(counters.on, counters.like),
       lost: (retryInMs, code, way) => {
         const until = retryInMs === null ? null : Date.now() + retryInMs;
-        panel.lost({ until, code, way, isOffline: !navigator.onLine });
+        panel.lost({ until, code, way, isOffline: !navigator.onLine, isGuest: token === null });
       },
     },
   });

@@ -9,6 +9,7 @@ test('each pause says why and for how long', () => {
     [lost, 'The chat connection was lost. Next try in 8 s.'],
     [{ ...lost, until: 2_000 }, 'The chat connection was lost. Connecting…'],
     [{ ...lost, way: 'http' }, 'The chat connection does not get through. Trying another way. Next try in 8 s.'],
+    [{ ...lost, until: null, code: 4003, isGuest: true }, 'This chat admits no guests. Open it with a token. '],
     [{ ...lost, isOffline: true }, 'You are offline. What you write is sent when you are back.'],
     [{ ...lost, code: 4012, way: 'http' }, 'The server is restarting. Next try in 8 s.'],
   ] as const) {

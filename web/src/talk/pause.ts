@@ -11,6 +11,8 @@ export interface Pause {
   readonly code: number;
   readonly way: Way;
   readonly isOffline: boolean;
+  /** Whether the page has no token. */
+  readonly isGuest?: boolean;
 }
 
 const FINAL: Readonly<Record<number, string>> = {
@@ -31,7 +33,8 @@ const WHY: Readonly<Record<number, string>> = {
 };
 
 /** Why there is no chat. */
-export function reasonOf({ until, code, way, isOffline }: Pause): string {
+export function reasonOf({ until, code, way, isOffline, isGuest = false }: Pause): string {
+  if (until === null && code === 4003 && isGuest) return 'This chat admits no guests. Open it with a token.';
   if (until === null) return FINAL[code] ?? 'This chat is closed to you.';
   if (isOffline) return 'You are offline.';
   if (way === 'http' && WHY[code] === undefined) return 'The chat connection does not get through. Trying another way.';

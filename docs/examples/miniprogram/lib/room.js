@@ -1334,8 +1334,9 @@ var WHY = {
 	4013: "The server is busy."
 };
 /** Why there is no chat. */
-function reasonOf({ until, code, way, isOffline }) {
+function reasonOf({ until, code, way, isOffline, isGuest = false }) {
 	var _FINAL$code, _WHY$code;
+	if (until === null && code === 4003 && isGuest) return "This chat admits no guests. Open it with a token.";
 	if (until === null) return (_FINAL$code = FINAL[code]) !== null && _FINAL$code !== void 0 ? _FINAL$code : "This chat is closed to you.";
 	if (isOffline) return "You are offline.";
 	if (way === "http" && WHY[code] === void 0) return "The chat connection does not get through. Trying another way.";
