@@ -101,7 +101,7 @@ pub(super) fn measure(
     }
     if let Some(theirs) = theirs {
         let (target, memory) =
-            if load == Load::Whep { (2.0, Some(AtMost(1.0))) } else { (1.0, None) };
+            if load == Load::Whep { (2.5, Some(AtMost(1.0))) } else { (1.0, None) };
         figures.push(figure(
             "edge and origin ÷ MediaMTX",
             theirs.cores / ours.cores,
