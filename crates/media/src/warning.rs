@@ -84,7 +84,7 @@ pub enum Warning {
     PacketLoss,
     /// The same over WebRTC, which has no latency to set.
     WebRtcLoss,
-    /// So many are lost that there is no video.
+    /// There is no video, and the connection is a likely cause.
     VideoLost,
     /// A WebRTC publisher's key frames are too far apart. A browser sends them as often as its uplink allows.
     RareKeyFrames,
@@ -244,7 +244,9 @@ impl std::fmt::Display for Warning {
             Self::WebRtcLoss => {
                 f.write_str("packet loss: lower the bit rate or use a better connection")
             }
-            Self::VideoLost => f.write_str("no video, because too many packets are lost"),
+            Self::VideoLost => {
+                f.write_str("no video arrives: check the connection, then the source")
+            }
             Self::RareKeyFrames => f.write_str(
                 "few key frames: a browser needs a faster uplink, an encoder an interval of 1–2 s",
             ),

@@ -213,8 +213,16 @@ impl Monitor {
             });
             out.extend(lacks_video.then_some(Warning::VideoLost).into_iter().chain([PacketLoss]));
         }
-        for warning in out.iter_mut().filter(|_| self.is_webrtc()) {
+        if !self.is_webrtc() {
+            return;
+        }
+        // On a slow uplink, one key frame of a shared screen takes longer than the room waits for video.
+        if out.contains(&NoPicture) {
+            out.retain(|it| *it != NoKeyFrame);
+        }
+        for warning in out {
             match warning {
+                NoPicture => *warning = Warning::VideoLost,
                 KeyFrameInterval => *warning = Warning::RareKeyFrames,
                 PacketLoss => *warning = Warning::WebRtcLoss,
                 _ => {}
@@ -293,7 +301,7 @@ mod tests {
     fn packet_loss_is_named_instead_of_the_camera() {
         use Warning::{KeyFrameInterval, NoPicture, RareKeyFrames, VideoLost, WebRtcLoss};
         for (loss_permille, unrecovered, found, expected) in [
-            (10, 0, NoPicture, &[NoPicture][..]),
+            (10, 0, NoPicture, &[VideoLost][..]),
             (10, 1, NoPicture, &[VideoLost, WebRtcLoss]),
             (200, 0, NoPicture, &[VideoLost, WebRtcLoss]),
             (10, 1, KeyFrameInterval, &[WebRtcLoss]),
