@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The content is encrypted between the two ends, and only the first leg of each direction is forwarded, so there are
-//! no loops. An envelope without content is a probe, which the acceptor returns.
+//! no loops. The acceptor returns a probe as it is, with any padding.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};
@@ -91,8 +91,10 @@ impl Label {
 }
 
 impl Piece {
-    /// A datagram in one piece, or a probe.
+    /// A datagram in one piece.
     pub const WHOLE: Self = Self { datagram: 0, index: 0, count: 1 };
+    /// No datagram: the content is padding.
+    pub const PROBE: Self = Self { datagram: 0, index: 0, count: 0 };
 
     /// The pieces of the datagram with this `number`; none if it is too long.
     pub fn split(number: u16, datagram: &[u8]) -> impl Iterator<Item = (Self, &[u8])> {
@@ -122,7 +124,7 @@ impl Header {
             length if is_last => (1..=PIECE_BYTES).contains(&length),
             length => length == PIECE_BYTES,
         };
-        (fits && piece.index < piece.count && piece.count <= MAX_PIECES)
+        (piece == Piece::PROBE || fits && piece.index < piece.count && piece.count <= MAX_PIECES)
             .then_some((Self { leg: leg[usize::from(head[0] & 3)], label, piece }, content))
     }
 
@@ -160,8 +162,8 @@ impl Reassembly {
     /// Takes what [`Header::parse`] has returned. Returns the datagram that it completes.
     pub fn add(&mut self, header: Header, content: &[u8]) -> Option<Vec<u8>> {
         let Piece { datagram, index, count } = header.piece;
-        if count == 1 {
-            return Some(content.to_vec());
+        if count <= 1 {
+            return (count == 1).then(|| content.to_vec());
         }
         let key = (header.label, datagram, count);
         let known = self.0.iter().rposition(|known| known.key == key);

@@ -18,7 +18,7 @@ use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use ring::rand::{SystemRandom, generate};
 
-use super::transport::MAX_MTU;
+use super::transport::{INITIAL_MTU, MAX_MTU};
 use super::{read, write};
 use crate::egress::redundancy;
 use crate::envelope::{HEADER_BYTES, Header, Label, Leg, Piece, Reassembly};
@@ -177,7 +177,7 @@ impl Socket {
         match (header.leg, tables.forwarded.get(&header.label)) {
             (Leg::Outbound, ends) => forward(Leg::ToAcceptor, ends?.acceptor, None),
             (Leg::Inbound, Some(ends)) => forward(Leg::ToDialler, ends.dialler, ends.own_ip),
-            (Leg::ToAcceptor, _) if content.is_empty() => {
+            (Leg::ToAcceptor, _) if header.piece == Piece::PROBE => {
                 self.send(on(Leg::Inbound), meta.addr, meta.dst_ip).ok();
             }
             (Leg::ToAcceptor, _) => {
@@ -186,7 +186,7 @@ impl Socket {
             // A probe of the direct path returns without a last leg.
             (Leg::Inbound | Leg::ToDialler, _) => {
                 let (address, has_responded) = tables.own.get(&header.label)?;
-                if !content.is_empty() {
+                if header.piece != Piece::PROBE {
                     return Some((*address, content.to_vec()));
                 }
                 has_responded.store(true, Ordering::Relaxed);
@@ -274,9 +274,18 @@ impl Path {
     }
 
     pub(crate) fn probe(&self) {
+        self.send_probe(&[]);
+    }
+
+    /// Probes with the datagram size that each path must carry.
+    pub(crate) fn probe_full_size(&self) {
+        self.send_probe(&[0; INITIAL_MTU as usize - HEADER_BYTES]);
+    }
+
+    fn send_probe(&self, padding: &[u8]) {
         let leg = if self.intermediary.is_some() { Leg::Outbound } else { Leg::ToAcceptor };
-        let header = Header { leg, label: self.label, piece: Piece::WHOLE };
-        self.socket.send((header, &[]), self.intermediary.unwrap_or(self.address), None).ok();
+        let header = Header { leg, label: self.label, piece: Piece::PROBE };
+        self.socket.send((header, padding), self.intermediary.unwrap_or(self.address), None).ok();
     }
 
     /// Whether a probe has returned since the last call.

@@ -6,6 +6,7 @@
 mod intermediary;
 mod monitor;
 mod policy;
+mod size;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

@@ -183,12 +183,69 @@ async fn least_mtu_delays_no_path() {
     }
 }
 
+/// A route changes to a tunnel. QUIC adapts down to 1,280; a narrower one is bypassed until it is repaired.
+#[tokio::test(start_paused = true)]
+async fn media_continues_when_the_mtu_falls() {
+    for (seed, links) in (0..).zip(CUTS) {
+        for mtu in [1280, 1200] {
+            let mesh = Mesh::start(FAR, seed);
+            let peer = mesh.dial(0, "b").await;
+            let fault = async {
+                sleep(Duration::from_secs(5)).await;
+                mesh.set(links, Conditions { mtu, ..FAR });
+            };
+            let (pause, ()) = tokio::join!(stream(&peer, Duration::from_secs(25)), fault);
+            println!("{links:?} at {mtu}: longest pause {pause:?}");
+            assert!(pause < Duration::from_secs(5), "{links:?} at {mtu}: {pause:?}");
+            assert_eq!(mesh.via().is_some(), mtu < 1280, "{links:?} at {mtu}");
+            mesh.set(links, FAR);
+            sleep(Duration::from_secs(6)).await;
+            assert_eq!(mesh.via(), None);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn heavy_loss_is_not_taken_for_a_small_mtu() {
+    let mesh = Mesh::start(FAR, 1);
+    let peer = mesh.dial(0, "b").await;
+    mesh.set(CUTS[0], FAR.loss(0.1));
+    let watch = async {
+        while mesh.via().is_none() {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let text = &*"x".repeat(3000).leak();
+    let talk = async {
+        loop {
+            echo(&peer, text).await.unwrap();
+        }
+    };
+    let bypassed = timeout(Duration::from_secs(120), async {
+        tokio::select! { () = watch => {} () = talk => {} }
+    });
+    assert!(bypassed.await.is_err());
+}
+
 #[tokio::test(start_paused = true)]
 async fn node_is_dialled_during_a_cut() {
     for (seed, cut) in (0..).zip(CUTS) {
         let mesh = Mesh::start(FAR, seed);
         mesh.set(cut, Conditions::CUT);
         assert_eq!(mesh.dial(0, "b").await.node().as_str(), "b");
+        assert!(mesh.via().is_some());
+    }
+}
+
+/// The first dial may end before the cause is known.
+#[tokio::test(start_paused = true)]
+async fn node_behind_a_narrow_path_is_dialled_again() {
+    for (seed, links) in (0..).zip(CUTS) {
+        let mesh = Mesh::start(FAR, seed);
+        mesh.set(links, Conditions { mtu: 1200, ..FAR });
+        mesh.links[0].get(&node_id("b"), address("b")).await.ok();
+        sleep(Duration::from_secs(1)).await;
+        mesh.dial(0, "b").await;
         assert!(mesh.via().is_some());
     }
 }

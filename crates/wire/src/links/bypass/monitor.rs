@@ -1,7 +1,7 @@
 //! The task of one dialled address: probes its paths, searches for an intermediary, and applies the [`Policy`].
 //!
-//! A connection whose packets are acknowledged is not probed. Other packets from the peer prove nothing: they also
-//! arrive when only this node's direction is cut.
+//! A connection whose packets are acknowledged gets only the rare probes of the [`SizeCheck`]. Other packets from the
+//! peer prove nothing: they also arrive when only this node's direction is cut.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::intermediary::Forward;
 use super::policy::{CHECK_INTERVAL, Policy, Responses, Verdict};
+use super::size::SizeCheck;
 use super::{Bypasses, Target};
 use crate::endpoint::socket::Path;
 use crate::endpoint::transport::INITIAL_MTU;
@@ -45,6 +46,7 @@ struct Bypass {
 struct Monitor {
     target: Arc<Target>,
     direct: Path,
+    size: SizeCheck,
     bypass: Option<Bypass>,
     policy: Policy,
     attempts: JoinSet<Option<Bypass>>,
@@ -86,6 +88,7 @@ impl Monitor {
         let endpoint = &bypasses.links.endpoint;
         Some(Self {
             direct: endpoint.socket().path(target.address, None)?,
+            size: SizeCheck::new(endpoint.socket(), target.address)?,
             target,
             bypass: None,
             policy: Policy::default(),
@@ -100,9 +103,10 @@ impl Monitor {
     fn check(&mut self, bypasses: &Arc<Bypasses>) -> bool {
         let peer = self.target.connection();
         let is_acknowledged = peer.as_ref().is_some_and(|peer| peer.egress().take_delivery());
-        let direct = self.direct.take_response();
+        let is_wide = self.check_size();
+        let direct = self.direct.take_response() && is_wide;
         let responses = match &self.bypass {
-            None => Responses::Direct(direct || is_acknowledged),
+            None => Responses::Direct(direct || is_acknowledged && is_wide),
             Some(it) => {
                 Responses::Bypassed { bypass: it.path.take_response() || is_acknowledged, direct }
             }
@@ -120,10 +124,21 @@ impl Monitor {
             bypass.path.probe();
             self.look_elsewhere(bypasses);
         } else if matches!(verdict, Verdict::Working | Verdict::Return) {
-            return true;
+            return !self.size.is_in_doubt();
         }
         self.direct.probe();
         false
+    }
+
+    /// Whether the direct path carries full-size packets, as far as is known.
+    fn check_size(&mut self) -> bool {
+        let had_failed = self.size.has_failed();
+        self.size.check();
+        if self.size.has_failed() && !had_failed {
+            let node = &self.target.node;
+            tracing::warn!(%node, "direct path to the node drops large packets; it needs an MTU of 1280");
+        }
+        !self.size.has_failed()
     }
 
     fn mtu(&self) -> u16 {
@@ -153,7 +168,7 @@ impl Monitor {
     fn adopt(&mut self, bypass: Bypass) {
         (self.attempts, self.policy) = (JoinSet::new(), Policy::default());
         // A node that was only paused responds on all paths at once.
-        if self.bypass.is_none() && self.direct.take_response() {
+        if self.bypass.is_none() && self.direct.take_response() && !self.size.has_failed() {
             return;
         }
         let (node, via) = (&self.target.node, bypass.via.clone());
