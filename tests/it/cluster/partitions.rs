@@ -1,5 +1,6 @@
 //! A home that is cut off with its encoder, edge and members, while the others continue the room without it.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -24,7 +25,7 @@ use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::wan;
 
 /// Checks each version of an edge's playlist against the one before, and notes the newest listed number.
-async fn poll(edge: &Place, newest: &std::cell::Cell<u64>) -> Result<()> {
+async fn poll(edge: &Place, newest: &Cell<u64>) -> Result<()> {
     let mut checker = Checker::default();
     loop {
         let response = http::get(edge.at(8080), &format!("/{ROOM}/main.m3u8")).await?;
@@ -48,6 +49,10 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Result<Self> {
+        Self::with_grace("60s").await
+    }
+
+    async fn with_grace(publish_grace: &str) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
         let [_, o2, o3, ..] = &places;
@@ -56,6 +61,7 @@ impl Cluster {
         for place in &places {
             place.set("auth", &format!("token_secret = \"{SECRET}\""))?;
             place.set("cluster", "bypass = false")?;
+            place.append(&format!("[room]\npublish_grace = \"{publish_grace}\"\n"))?;
         }
         let wan = wan::between(&places, |_, _| 0)?;
         let nodes = try_join_all(places.iter().map(Place::start)).await?;
@@ -117,7 +123,7 @@ async fn playlists_stay_intact_when_the_isolated_stream_is_continued() -> Result
     let first = cluster.nodes.remove(0);
     let [o1, o2, _, e1, e2] = &cluster.places;
     let mut viewer = flv::Viewer::when_live(e1.at(8080), &format!("/{ROOM}.flv")).await?;
-    let newest = [0, 0].map(std::cell::Cell::new);
+    let newest = [0, 0].map(Cell::new);
     let advance = async |segments| {
         let goal = newest[0].get().max(newest[1].get()) + segments;
         let is_reached = async || newest.iter().all(|it| it.get() >= goal).then_some(());
@@ -146,6 +152,52 @@ async fn playlists_stay_intact_when_the_isolated_stream_is_continued() -> Result
         result = poll(e1, &newest[1]) => result?,
         result = viewer.watch(|_| false) => bail!("the FLV viewer has stopped: {result:?}"),
     }
+    Ok(())
+}
+
+/// Isolates the home with its encoder for `segments`, until both playlists advance again. Returns by how many segments
+/// the isolated one was ahead when the partition healed: so long it stands still, if the stream is continued.
+async fn lead_after_isolation(publish_grace: &str, segments: u64) -> Result<u64> {
+    let cluster = Cluster::with_grace(publish_grace).await?;
+    let [o1, _, _, e1, e2] = &cluster.places;
+    let [isolated, other] = [0, 0].map(Cell::new);
+    let passes = async |newest: &Cell<u64>, goal| {
+        eventually("the playlist advances", async || (newest.get() > goal).then_some(())).await
+    };
+    let story = async {
+        passes(&isolated, 0).await?;
+        passes(&other, isolated.get()).await?;
+        cluster.link_sides(Conditions::CUT);
+        cluster.moved_to(o1.id).await?;
+        for _ in 0..segments {
+            passes(&isolated, isolated.get()).await?;
+        }
+        let lead = isolated.get().saturating_sub(other.get());
+        cluster.link_sides(Conditions::CLEAN);
+        passes(&other, isolated.get() + 2).await?;
+        passes(&isolated, other.get()).await.map(|()| lead)
+    };
+    tokio::select! {
+        result = story => result,
+        result = poll(e2, &isolated) => result.map(|()| 0),
+        result = poll(e1, &other) => result.map(|()| 0),
+    }
+}
+
+/// The other side numbers its held picture, so only the failover and the wait for the publisher make a lead.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn lead_of_an_isolated_edge_does_not_grow_with_the_partition() -> Result<()> {
+    let lead = lead_after_isolation("60s", 18).await?;
+    assert!(lead < 12, "{lead} segments");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn isolated_edge_continues_after_the_other_side_has_ended_the_stream() -> Result<()> {
+    let lead = lead_after_isolation("3s", 15).await?;
+    assert!(lead > 12, "the other side has not ended the stream: {lead} segments");
     Ok(())
 }
 
