@@ -1,8 +1,11 @@
 //! Thumbnails, their webhook, and the process that decodes them.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use testkit::member::Member;
 use testkit::{PATIENCE, eventually, http, tool};
 
 use super::{Push, dev, found, metric, text};
@@ -63,5 +66,22 @@ async fn thumbnails_outlive_their_decoder() -> Result<()> {
         (found(edge, path).await.ok()?.body != first).then_some(())
     })
     .await?;
+    node.kill().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ffmpeg"]
+async fn recording_has_a_cover_if_viewers_came_long_before_the_publisher() -> Result<()> {
+    let data = tempfile::tempdir()?;
+    let (node, ready) = dev(data.path(), &[]).await?;
+    let _member = Member::join(ready.http[0], "live/a", "a secret of this device", None).await?;
+    // Longer than all attempts to take a cover.
+    tokio::time::sleep(Duration::from_secs(12)).await;
+    let _push = Push::start(ready.rtmp, 0).await?;
+    let broadcast = eventually("the replay is listed", async || {
+        let list = http::get(ready.http[0], "/live/a/replays.json").await.ok()?;
+        serde_json::from_slice::<Value>(&list.body).ok()?["replays"][0]["broadcast"].as_u64()
+    });
+    found(ready.http[0], &format!("/live/a/replay/{}.jpg", broadcast.await?)).await?;
     node.kill().await
 }

@@ -10,7 +10,7 @@ use media::codec::nal::avc::SkipFrames;
 use media::feed::{Lookup, Part};
 use media::manifest::{Epoch, Manifest, Msn, SegmentMeta, Status};
 use media::track::TrackId;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -30,8 +30,8 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const MAX_FETCHES: usize = 16;
 /// Time without a segment after which the subscription is renewed: an edge gives up on a room without a home.
 const RESUBSCRIBE: Duration = Duration::from_secs(15);
-/// Time after which a cover is taken, and between attempts.
-const COVER_AFTER: Duration = Duration::from_secs(2);
+/// Time between attempts to take a cover.
+const COVER_RETRY: Duration = Duration::from_secs(2);
 const COVER_ATTEMPTS: u8 = 5;
 /// Longest live window into which a capture looks back.
 const MAX_LOOK_BACK_MS: u64 = 600_000;
@@ -39,9 +39,11 @@ const MAX_LOOK_BACK_MS: u64 = 600_000;
 /// Records the broadcast whenever its room is switched on, until `stop`.
 pub(super) async fn run(shared: Arc<Shared>, id: RecordingId, stop: CancellationToken) {
     let (switch, enabled) = watch::channel(None);
+    let new_media = Notify::new();
     let mut capture = Capture {
         shared: &shared,
         id: &id,
+        new_media: &new_media,
         spooled: BTreeMap::new(),
         window_start: None,
         fetches: JoinSet::new(),
@@ -51,23 +53,22 @@ pub(super) async fn run(shared: Arc<Shared>, id: RecordingId, stop: Cancellation
     };
     tokio::select! {
         () = follow_switch(&shared, &id, switch) => {}
-        () = take_cover(&shared, &id, enabled.clone()) => {}
-        () = capture.run(enabled.clone(), &stop) => {}
+        () = take_cover(&shared, &id, &new_media) => {}
+        () = capture.run(enabled, &stop) => {}
     }
 }
 
 /// Offers a picture from the first seconds of the recording. Never resolves.
-async fn take_cover(shared: &Shared, id: &RecordingId, enabled: watch::Receiver<Option<u64>>) {
-    let mut attempts = 0;
-    while attempts < COVER_ATTEMPTS {
-        sleep(COVER_AFTER).await;
-        if enabled.borrow().is_some() {
-            attempts += 1;
-            if let Some(jpeg) = shared.source.cover(&id.room).await {
-                shared.uploader.offer_cover(id, jpeg);
-                break;
-            }
+///
+/// A broadcast begins when its room opens, which may be long before anybody publishes.
+async fn take_cover(shared: &Shared, id: &RecordingId, new_media: &Notify) {
+    for _ in 0..COVER_ATTEMPTS {
+        new_media.notified().await;
+        if let Some(jpeg) = shared.source.cover(&id.room).await {
+            shared.uploader.offer_cover(id, jpeg);
+            break;
         }
+        sleep(COVER_RETRY).await;
     }
     std::future::pending::<()>().await;
 }
@@ -104,6 +105,8 @@ async fn follow_switch(shared: &Shared, id: &RecordingId, switch: watch::Sender<
 struct Capture<'a> {
     shared: &'a Shared,
     id: &'a RecordingId,
+    /// Notified when a segment of the publisher is spooled.
+    new_media: &'a Notify,
     /// Segments of the live window that are done.
     spooled: BTreeMap<Msn, Epoch>,
     /// Start of the live window when it was last read, and the epoch of its newest segment.
@@ -250,6 +253,9 @@ impl Capture<'_> {
             let bytes = crate::pack::render(parts)?;
             self.shared.uploader.spool.append(self.id, &Spooled { segment, init, bytes }).await?;
             self.is_flushed &= segment.filler;
+            if !segment.filler {
+                self.new_media.notify_one();
+            }
         }
         self.spooled.insert(meta.open.msn, meta.name_epoch());
         Ok(())
