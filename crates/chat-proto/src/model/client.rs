@@ -135,10 +135,10 @@ pub struct Moderate {
     /// The client's id of it.
     #[prost(string, tag = "1")]
     pub c: String,
-    /// `delete clear mute ban unmute unban pardon list kick mode pin set approve reject`.
+    /// `delete clear mute ban unmute unban pardon list kick mode pin set approve reject poll`.
     #[prost(string, tag = "2")]
     pub a: String,
-    /// Of `delete`, `approve`, `reject`: items.
+    /// Of `delete`, `approve`, `reject`: items. Of `poll`: options.
     #[prost(string, repeated, tag = "3")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ids: Vec<String>,
@@ -162,7 +162,7 @@ pub struct Moderate {
     #[prost(string, optional, tag = "8")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub k: Option<String>,
-    /// Of `set` and `pin`: the value; empty takes it away.
+    /// Of `set` and `pin`: the value; empty takes it away. Of `poll`: `open`, `close` or `remove`.
     #[prost(string, optional, tag = "9")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub v: Option<String>,

@@ -1,12 +1,15 @@
 //! Translation of a moderator's frame into an act upon the room. Pure.
 //!
-//! In: a `mod` frame. Out: an [`ModerationAction`] for the home, or a page of sanctions. Whether the member
-//! may moderate is not decided here.
+//! In: a `mod` frame. Out: an [`ModerationAction`] for the home, a change to the host's poll, or a page of sanctions.
+//! Whether the member may moderate is not decided here.
 
 use prost::Message as _;
 use sha1::{Digest as _, Sha1};
+use wire::events::{Adder, CounterRules, CounterUpdate};
 use wire::room::model::{ListedSanction, Moderate, SanctionPage};
-use wire::room::relay::{FrameId, ModerationAction, ModerationTarget, PenaltyKind, Sanction};
+use wire::room::relay::{
+    FrameId, MessageContent, ModerationAction, ModerationTarget, PenaltyKind, Sanction,
+};
 use wire::room::text;
 
 use crate::sanctions::{Sanctions, is_active};
@@ -17,6 +20,9 @@ const MAX_IDS: usize = 100;
 const MAX_ID: usize = 128;
 /// Users on a page of sanctions.
 const PAGE_USERS: usize = 50;
+/// Name and lifetime of the counter of the host's poll.
+const POLL_COUNTER: &str = "host.poll";
+const POLL_TTL_S: u32 = 86_400;
 
 /// The act; none if the frame does not say one.
 pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction> {
@@ -53,6 +59,25 @@ pub(crate) fn parse(said: Moderate, now_unix_ms: u64) -> Option<ModerationAction
             let key = k.filter(|key| is_id(key) && key != "mode" && key != "pin")?;
             Some(ModerationAction::set(key, v.unwrap_or_default(), ttl))
         }
+        _ => None,
+    }
+}
+
+/// The change to the counter of the host's poll; none if the frame does not say one. A host has only this counter, so
+/// it cannot touch those of the application.
+pub(crate) fn poll(Moderate { v, ids, .. }: Moderate) -> Option<MessageContent> {
+    let name = POLL_COUNTER.to_owned();
+    match v?.as_str() {
+        "open" if ids.len() > 1 => {
+            let (open_to, ttl_s) = (Adder::Guests, POLL_TTL_S);
+            let rules = CounterRules { open_to, once: true, max: None, options: ids, ttl_s };
+            Some(MessageContent::SetCounter { name, rules: Some(rules) })
+        }
+        "close" => {
+            let update = CounterUpdate { name, open_to: Some(Adder::Api), max: None, ttl_s: None };
+            Some(MessageContent::UpdateCounter(update))
+        }
+        "remove" => Some(MessageContent::SetCounter { name, rules: None }),
         _ => None,
     }
 }

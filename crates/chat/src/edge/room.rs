@@ -279,6 +279,13 @@ impl ChatRoom {
                 ..Accepted::default()
             }));
         }
+        if request.a == "poll" {
+            return match moderation::poll(request) {
+                _ if user.r() != Role::Host => Decision::Reject(c, Code::Forbidden, None),
+                Some(change) => Decision::Forward(c, RoomAction::Send(change)),
+                None => self.bad_request(c, "v must be close, remove, or open with 2 or more ids"),
+            };
+        }
         let frame = moderation::frame_id(&user.id, &request);
         match moderation::parse(request, now_unix_ms) {
             Some(action) => Decision::Forward(c, RoomAction::Moderate(frame, action)),
