@@ -10,6 +10,7 @@ pub(crate) mod chat_socket;
 pub(crate) mod client_info;
 pub(crate) mod connection;
 pub(crate) mod date;
+pub(crate) mod link_preview;
 pub(crate) mod pages;
 pub(crate) mod progress;
 pub(crate) mod range;

@@ -96,6 +96,11 @@ pub trait Source: Send + Sync + 'static {
         Box::pin(async { rtc::signal::disabled() })
     }
 
+    /// The cluster's value of a cluster-wide setting, which only other roles may have in their files.
+    fn setting(&self, _key: &str) -> Option<String> {
+        None
+    }
+
     /// Whether the cluster has a transcoder that is up.
     fn has_transcoder(&self) -> bool {
         false

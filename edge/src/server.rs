@@ -34,7 +34,8 @@ use crate::http::connection::Conn;
 use crate::http::reply::{self, Reply};
 use crate::http::request_body::RequestBody;
 use crate::http::{
-    App, Caller, analytics, chat_events, chat_socket, pages, refusal, route, stream_health,
+    App, Caller, analytics, chat_events, chat_socket, link_preview, pages, refusal, route,
+    stream_health,
 };
 use crate::metrics::{Refusal, RequestKind};
 use crate::protocols::hls::recorded::{self, Recorded};
@@ -84,7 +85,7 @@ enum Route<'a> {
     /// `/`
     RoomList,
     /// `/watch/{app}/{name}`
-    Watch,
+    Watch(RoomId),
     /// `/watch/{app}/{name}/`
     WatchFolder(RoomId),
     /// `/studio/{app}/{name}`
@@ -170,7 +171,7 @@ impl<'a> Route<'a> {
             [Some("readyz"), None, ..] => Self::Readyz,
             [Some("ws"), None, ..] => Self::Talk,
             [Some("assets"), ..] => Self::File(path.strip_prefix("/assets/").unwrap_or_default()),
-            [Some("watch"), Some(app), Some(name), None, None] => room(app, name, |_| Self::Watch),
+            [Some("watch"), Some(app), Some(name), None, None] => room(app, name, Self::Watch),
             [Some("watch"), Some(app), Some(name), Some(""), None] => {
                 room(app, name, Self::WatchFolder)
             }
@@ -252,7 +253,7 @@ impl<'a> Route<'a> {
             Self::HealthPage | Self::Health(_) | Self::Qoe(_) => RequestKind::Page,
             Self::Talk | Self::Events(_) => RequestKind::Chat,
             Self::Healthz | Self::Readyz => RequestKind::Health,
-            Self::RoomList | Self::Watch | Self::WatchFolder(_) | Self::File(_) => {
+            Self::RoomList | Self::Watch(_) | Self::WatchFolder(_) | Self::File(_) => {
                 RequestKind::Page
             }
             Self::Where(_) | Self::None(_) => RequestKind::Page,
@@ -349,7 +350,7 @@ async fn respond(app: &Server, conn: &Arc<Conn>, request: RequestHead<'_>) -> Re
         Route::Events(room) => chat_events::listen(app, &caller, &room).await,
         Route::Talk => chat_socket::answer(app, &caller).await,
         Route::RoomList => pages::room_list(app, &caller).await,
-        Route::Watch => pages::page("watch.html", caller.headers),
+        Route::Watch(room) => Box::pin(link_preview::watch_page(app, &caller, &room)).await,
         Route::ReplayPage => pages::page("replay.html", caller.headers),
         Route::HealthPage => pages::page("health.html", caller.headers),
         Route::Health(room) => Box::pin(stream_health::answer(app, &caller, &room)).await,
@@ -450,7 +451,7 @@ mod tests {
             ("/sse/live/demo", Route::Events(demo())),
             ("/assets/a/b.js", Route::File("a/b.js")),
             ("/route/live/demo", Route::Where(demo())),
-            ("/watch/live/demo", Route::Watch),
+            ("/watch/live/demo", Route::Watch(demo())),
             ("/watch/live/demo/", Route::WatchFolder(demo())),
             ("/live/demo.m3u8", hls(Asset::Multivariant)),
             ("/live/demo/main.m3u8", hls(Asset::Playlist)),

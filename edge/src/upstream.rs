@@ -390,6 +390,11 @@ impl Source for Upstreams {
         Box::pin(webrtc::signal(&self.inner, node, signal))
     }
 
+    fn setting(&self, key: &str) -> Option<String> {
+        let facts = self.inner.client.facts().borrow().clone()?;
+        Some(facts.setting(key).ok()??.value)
+    }
+
     fn has_transcoder(&self) -> bool {
         let table = self.inner.client.nodes().borrow().clone();
         table.up().any(|node| node.spec.roles.has(cluster::Roles::TRANSCODE))

@@ -14,9 +14,10 @@ use http::{HeaderValue, header};
 
 use super::{AdminState, problem::Problem};
 
-/// The outer bound; the page narrows it to what it needs itself.
+/// The outer bound; the page narrows it to what it needs itself. A room's preview is an edge's watch page in a frame.
 const POLICY: HeaderValue = HeaderValue::from_static(
-    "default-src 'self'; object-src 'none'; base-uri 'none'; frame-ancestors 'none'",
+    "default-src 'self'; img-src 'self' blob:; frame-src http: https:; object-src 'none'; \
+     base-uri 'none'; frame-ancestors 'none'",
 );
 /// The page names the files of its build, which have their content in their names.
 const REVALIDATE: HeaderValue = HeaderValue::from_static("no-cache");

@@ -9,6 +9,7 @@
 mod audit;
 mod compat;
 mod console;
+pub mod doctor;
 pub mod facts;
 mod forward;
 pub mod guard;

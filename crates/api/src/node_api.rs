@@ -9,6 +9,7 @@ pub mod links;
 pub mod probe;
 mod recording_hook;
 mod survey;
+mod thumbnail;
 mod viewer_list;
 
 use std::{
@@ -486,10 +487,6 @@ impl Service for Inner {
 impl Inner {
     fn tasks(&self, room: &RoomId, kind: RecordKind) -> Vec<TaskStatus> {
         self.facts.origin().map(|origin| origin.tasks(room, kind)).unwrap_or_default()
-    }
-
-    async fn thumbnail(&self, room: &RoomId) -> Option<bytes::Bytes> {
-        self.thumbnails.as_ref()?.get(room, self.facts.origin()?.feed(room)?).await
     }
 
     async fn answer(&self, peer: &Peer, stream: Stream) -> Result<(), wire::Error> {

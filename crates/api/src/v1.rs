@@ -8,9 +8,11 @@
 
 mod analytics;
 mod attendance;
+mod caller;
 mod cluster;
 mod condition;
 mod counters;
+mod cover;
 mod encoders;
 mod events;
 mod keys;
@@ -107,8 +109,10 @@ pub(crate) fn routes() -> Routes {
     router!("Rooms": rooms, room, place)
         .merge(analytics::routes())
         .merge(attendance::routes())
+        .merge(caller::routes())
         .merge(cluster::routes())
         .merge(counters::routes())
+        .merge(cover::routes())
         .merge(encoders::routes())
         .merge(events::routes())
         .merge(keys::routes())
@@ -261,6 +265,7 @@ fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
     let health = report.as_ref().map(RoomReport::health);
     let uplink = report.as_ref().and_then(|report| report.uplink).map(view::Uplink::from);
     let encoders = report.as_ref().and_then(|report| view::Encoders::of(report.push.as_ref()?));
+    let title = report.as_ref().and_then(|report| report.title.clone());
     let report = report.map(|report| {
         let RoomReport { facts, stream, warnings, lag_ms, admission, .. } = report;
         (Some(facts), stream, warnings, lag_ms, admission)
@@ -271,6 +276,7 @@ fn room_view(grant: &Grant, report: Option<RoomReport>) -> view::Room {
     let since_unix_ms = facts.and_then(|f| f.since_unix_ms);
     view::Room {
         room: grant.room.to_string(),
+        title,
         home: grant.home.to_string(),
         ingest: facts.and_then(|f| f.ingest.as_ref()).map(ToString::to_string),
         epoch: grant.epoch.0,

@@ -294,6 +294,9 @@ pub enum RoomState {
 pub struct Room {
     /// Room, as `app/name`.
     pub room: String,
+    /// The room's key `title`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     /// The origin that hosts the room.
     pub home: String,
     /// The node that the publisher is connected to, or null.

@@ -544,6 +544,9 @@ sections! {
         protocol: PageProtocol = "llhls",
         /// Lists public rooms at `/`. Turn it off where only those who know a room's name should find it.
         room_list: bool = "true",
+        /// Page at which viewers [pay for gifts](../play/selling.md#paid-gifts). Without it, the watch page offers
+        /// gifts only under `room.open_gifts`.
+        checkout: Option<Url> = "",
     }
 
     /// Recording, DVR, video on demand (VOD) and clips: see [recording](../play/recording.md). Use the same values on

@@ -26,8 +26,6 @@ mod stores;
 mod transcode_role;
 mod webrtc;
 
-pub(crate) use self::settings::RELOAD_FAULT;
-
 use std::{
     collections::BTreeSet,
     fs::{File, TryLockError},

@@ -20,9 +20,6 @@ use wire::control::Conditions;
 
 use crate::overload::conditions;
 
-/// Subject of the fault of a node to which no other can connect.
-pub(crate) const REACHABILITY_FAULT: &str = "reachability";
-
 /// Interval at which the figures are taken; heartbeats go more often and repeat them.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the node's conditions are checked.
@@ -66,7 +63,8 @@ pub(crate) fn report(client: Client, sources: Sources) -> AbortOnDropHandle<()> 
                 last = sources.write(&client.load(), last);
             }
             let mut conditions = conditions(&sources.admission, sources.upstreams.as_deref());
-            if client.faults().iter().any(|(subject, _)| subject == REACHABILITY_FAULT) {
+            if client.faults().iter().any(|(subject, _)| subject == api::doctor::REACHABILITY_FAULT)
+            {
                 conditions = conditions.with(Conditions::UNREACHABLE);
             }
             if sources.coverage.as_ref().is_some_and(|it| *it.borrow() != Coverage::All) {

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::{self, AdminState, open_access_warning},
-    assemble::{Node, Plan, RELOAD_FAULT, STOP_MARGIN, address},
+    assemble::{Node, Plan, STOP_MARGIN, address},
     config::{Config, Role, Sources, distributed::Store, types::host_port},
     disk,
     facts::Facts,
@@ -267,7 +267,9 @@ pub(crate) async fn reload_on_signal(
                 None
             }
         };
-        nodes.iter().for_each(|node| node.client().report_fault(RELOAD_FAULT, fault.as_deref()));
+        nodes.iter().for_each(|node| {
+            node.client().report_fault(api::doctor::RELOAD_FAULT, fault.as_deref())
+        });
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::header::{
     ACCEPT, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, LOCATION, REFERRER_POLICY, VARY,
     X_CONTENT_TYPE_OPTIONS,
@@ -15,6 +16,7 @@ use super::reply::{self, IMMUTABLE, NO_STORE, Reply};
 use super::{App, Caller, accept};
 use crate::assets::{self, File};
 use crate::config::PushTarget;
+use crate::gzip::gzip;
 
 /// Rooms in one answer of the room list; the API has all of them.
 const MAX_LISTED: usize = 1000;
@@ -33,8 +35,8 @@ const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 /// The outer bound. Each page narrows it to what it needs itself, with hashes for what is inline.
 const POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'self' 'unsafe-inline'; media-src 'self' blob:; worker-src 'self' blob:; \
-     connect-src 'self' http: https: ws: wss:; img-src 'self' data:; object-src 'none'; \
-     base-uri 'none'; form-action 'self'",
+     connect-src 'self' http: https: ws: wss:; img-src 'self' data: http: https:; \
+     object-src 'none'; base-uri 'none'; form-action 'self'",
 );
 
 #[derive(Serialize)]
@@ -43,6 +45,9 @@ struct RoomList {
     /// The server that publishers push to, where this node knows one.
     #[serde(skip_serializing_if = "Option::is_none")]
     push: Option<String>,
+    /// Whether anybody may push there; absent while that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    open_publishing: Option<bool>,
 }
 
 #[derive(Serialize)]
@@ -88,6 +93,10 @@ pub(crate) fn file(path: &str, headers: &HeaderMap) -> Reply {
 
 fn compressed(path: &str, file: File, cache: HeaderValue, headers: &HeaderMap) -> Reply {
     let packed = assets::gzipped(path, &file).filter(|_| accept::gzip(headers));
+    encoded(file, packed, cache)
+}
+
+fn encoded(file: File, packed: Option<Bytes>, cache: HeaderValue) -> Reply {
     let is_packed = packed.is_some();
     let content_type = HeaderValue::from_static(file.content_type);
     let body = Body::full(packed.unwrap_or(file.bytes));
@@ -101,11 +110,17 @@ fn compressed(path: &str, file: File, cache: HeaderValue, headers: &HeaderMap) -
     reply
 }
 
-/// `/assets/site.json`: the operator's name and logo.
+/// `/assets/site.json`: the operator's settings of the pages.
 pub(crate) fn site(app: &App) -> Reply {
-    let (name, logo) = (&app.config.settings.pages.name, app.config.logo.as_ref().map(|_| LOGO));
-    let text = serde_json::json!({"name": name, "logo": logo, "protocol": app.config.settings.pages.protocol.name()}).to_string();
-    reply::ok(JSON, FIVE_MINUTES, Body::full(text))
+    let pages = &app.config.settings.pages;
+    let site = serde_json::json!({
+        "name": pages.name,
+        "logo": app.config.logo.as_ref().map(|_| LOGO),
+        "protocol": pages.protocol.name(),
+        "checkout": pages.checkout.as_ref().map(|url| &***url),
+        "open_gifts": app.rooms.setting("room.open_gifts").map(|value| value == "true"),
+    });
+    reply::ok(JSON, FIVE_MINUTES, Body::full(site.to_string()))
 }
 
 /// `/assets/logo`
@@ -168,9 +183,7 @@ async fn rooms(app: &App, push: Option<String>) -> Reply {
     };
     let mut rooms: Vec<_> = listed
         .into_iter()
-        .filter(|summary| {
-            app.sessions.is_public(&summary.room) && app.sessions.is_for_any_address(&summary.room)
-        })
+        .filter(|summary| is_public(app, &summary.room))
         .take(MAX_LISTED)
         .map(|summary| Entry {
             state: summary.state.as_str(),
@@ -183,13 +196,30 @@ async fn rooms(app: &App, push: Option<String>) -> Reply {
         })
         .collect();
     rooms.sort_by(|a, b| a.room.cmp(&b.room));
-    let text = serde_json::to_string(&RoomList { rooms, push }).unwrap_or_else(|_| "{}".into());
+    let open_publishing = app.rooms.setting("auth.publish").map(|value| value == "open");
+    let text = serde_json::to_string(&RoomList { rooms, push, open_publishing })
+        .unwrap_or_else(|_| "{}".into());
     reply::ok(JSON, NO_STORE, Body::full(text))
+}
+
+/// Whether anybody may learn the room's title.
+pub(super) fn is_public(app: &App, room: &RoomId) -> bool {
+    app.sessions.is_public(room) && app.sessions.is_for_any_address(room)
 }
 
 /// A page of `web/dist`. That of a room finds the room in its own address.
 pub(crate) fn page(name: &str, headers: &HeaderMap) -> Reply {
-    let mut reply = compressed(name, assets::page(name), NO_CACHE, headers);
+    protected(compressed(name, assets::page(name), NO_CACHE, headers))
+}
+
+/// A page that was made for this request.
+pub(super) fn generated(html: String, headers: &HeaderMap) -> Reply {
+    let file = File { bytes: html.into(), content_type: "text/html; charset=utf-8" };
+    let packed = accept::gzip(headers).then(|| gzip(&file.bytes));
+    protected(encoded(file, packed, NO_CACHE))
+}
+
+fn protected(mut reply: Reply) -> Reply {
     let headers = reply.headers_mut();
     headers.insert(CONTENT_SECURITY_POLICY, POLICY);
     // The address of a page may hold a token.

@@ -169,6 +169,11 @@ impl Rooms {
         self.source.offer(room, node)
     }
 
+    /// See [`Source::setting`].
+    pub(crate) fn setting(&self, key: &str) -> Option<String> {
+        self.source.setting(key)
+    }
+
     pub(crate) fn unready(&self) -> Option<String> {
         self.source.unready()
     }

@@ -74,7 +74,8 @@ async fn edge_serves_name_and_logo() -> Result<()> {
     let (node, ready) = Tidewater::dev(data.path(), &settings).await?;
     let site: Value =
         serde_json::from_slice(&http::get(ready.http[0], "/assets/site.json").await?.body)?;
-    ensure!(site == json!({"name": "茶 \"TV\"", "logo": "logo", "protocol": "auto"}), "{site}");
+    let shown = [&site["name"], &site["logo"], &site["protocol"]];
+    ensure!(shown == ["茶 \"TV\"", "logo", "auto"], "{site}");
     let image = http::get(ready.http[0], "/assets/logo").await?;
     ensure!(
         image.text() == "<svg/>" && image.header("content-type") == "image/svg+xml",

@@ -4,6 +4,7 @@
 //! taken by the leader.
 
 mod distribution;
+mod findings;
 mod join_tokens;
 mod ledger;
 mod monitoring;
@@ -36,6 +37,7 @@ pub(super) fn routes() -> Routes {
     router!("Cluster":
         status, links, checkup, nodes, transfer_leader, add_member, backup, remove_node, drain, undo_drain)
         .merge(distribution::routes())
+        .merge(findings::routes())
         .merge(join_tokens::routes())
         .merge(ledger::routes())
         .merge(monitoring::routes())

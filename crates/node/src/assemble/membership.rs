@@ -27,9 +27,6 @@ pub(crate) const WANTS_VOTE: &str = "wants-vote";
 /// Pause before a request to become a voter is repeated.
 const VOTE_RETRY: Duration = Duration::from_secs(1);
 
-/// End of the warning of a voter that cannot vote.
-pub(crate) const VOTER_WITHOUT_ROLE: &str = "is a voter, but lacks the control role";
-
 /// Takes part in the control plane: with a control role of its own, or as a client.
 pub(super) fn join(
     plan: &Plan,
@@ -183,7 +180,7 @@ fn warnings(client: &Client, id: &NodeId, listed: Option<&[NodeId]>) -> Vec<Stri
     let roles = client.nodes().borrow().get(id).map(|row| row.spec.roles);
     let is_voter = facts.voters.iter().any(|(voter, _)| voter == id);
     if is_voter && roles.is_some_and(|roles| !roles.has(Roles::CONTROL)) {
-        warnings.push(format!("{id} {VOTER_WITHOUT_ROLE}"));
+        warnings.push(format!("{id} {}", api::doctor::VOTER_WITHOUT_ROLE));
     }
     let Some(listed) = listed else { return warnings };
     let is_listed = |node: &NodeId| listed.contains(node) || listed.is_empty() && node == id;

@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use wire::control::{NodeInfo, NodeState, Roles};
 
 use super::Plan;
-use crate::{config::Role, load::REACHABILITY_FAULT, node_api::NodeApi};
+use crate::{admin::doctor::REACHABILITY_FAULT, config::Role, node_api::NodeApi};
 
 /// Interval of checks after a success, and otherwise.
 const CHECK_EVERY: Duration = Duration::from_secs(20);

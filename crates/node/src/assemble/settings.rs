@@ -15,14 +15,12 @@ use crate::config::Config;
 
 /// Subject of the faults of settings.
 const NAME: &str = "config";
-/// Subject of the fault of a configuration that could not be reloaded.
-pub(crate) const RELOAD_FAULT: &str = "reload";
 /// Subjects of all faults; the labels of their metric.
 const SUBJECTS: [&str; 14] = [
     NAME,
-    RELOAD_FAULT,
+    api::doctor::RELOAD_FAULT,
     super::address::NAME,
-    crate::load::REACHABILITY_FAULT,
+    api::doctor::REACHABILITY_FAULT,
     credentials::acme::NAME,
     credentials::renewal::NAME,
     credentials::settings::NAME,

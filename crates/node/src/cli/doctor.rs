@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::ensure;
+use api::doctor::{self, Check, Finding, Status};
 use serde_json::{Value, json};
 use wire::RoomId;
 
@@ -14,7 +15,7 @@ use super::{
 use crate::{
     admin::view::{Checkup, Cluster, CreatedKey, RoomOpened},
     config::Sources,
-    doctor::{Check, Finding, Status, cluster, nodes, pass, stream::Test},
+    doctor::stream::Test,
 };
 
 /// Lifetime of the test stream's key and token, in case this command is interrupted.
@@ -56,10 +57,8 @@ pub(super) fn execute(args: &Args, sources: Sources) -> anyhow::Result<()> {
 fn examine(client: &Client, args: &Args) -> anyhow::Result<Vec<Finding>> {
     let status: Cluster = client.get("/api/v1/cluster?remembered=true")?;
     let checkup: Checkup = client.get("/api/v1/cluster/checkup")?;
-    let mut findings = cluster::status(&status);
-    findings.extend(nodes::findings(&status, &checkup, base::clock::unix_s()));
-    if let Some(isolation) = nodes::isolation(&status, &checkup) {
-        findings.insert(0, isolation);
+    let mut findings = doctor::examine(&status, &checkup, base::clock::unix_s());
+    if doctor::is_isolated(&status, &checkup) {
         return Ok(findings);
     }
     findings.extend(stores(client, &status));
@@ -73,24 +72,8 @@ fn examine(client: &Client, args: &Args) -> anyhow::Result<Vec<Finding>> {
         }));
     }
     // After the stream, which opens the links to idle edges.
-    findings.extend(client.get("/api/v1/cluster/links").iter().flat_map(cluster::links));
-    let count = checkup.nodes.len();
-    let stopped = status.nodes.iter().filter(|node| node.stopped).map(|node| node.id.as_str());
-    let stopped = match stopped.collect::<Vec<_>>().join(", ") {
-        none if none.is_empty() => none,
-        ids => format!("; stopped: {ids}"),
-    };
-    for passed in [
-        Check::Nodes.ok(format!("{count} ready, with a leader{stopped}")),
-        Check::Settings.ok("the nodes agree"),
-        Check::Certificates.ok("all are valid, and none needs attention"),
-        Check::Limits.ok("file limits, UDP buffers and disk space are sufficient"),
-    ] {
-        // Without reports nothing is known to pass.
-        if count > 0 {
-            pass(&mut findings, passed);
-        }
-    }
+    findings.extend(client.get("/api/v1/cluster/links").iter().flat_map(doctor::links));
+    doctor::add_passed(&mut findings, &status, &checkup);
     Ok(findings)
 }
 

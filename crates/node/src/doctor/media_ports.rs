@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use transport::http_client::HttpClient;
 use transport::outbound::Outbound;
 
-use super::{Check, Finding};
+use crate::admin::doctor::{Check, Finding};
 use crate::admin::view::Checkup;
 
 const PLAY_TIMEOUT: Duration = Duration::from_secs(8);

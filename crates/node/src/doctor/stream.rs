@@ -14,7 +14,8 @@ use tokio_util::sync::CancellationToken;
 use transport::{http_client::HttpClient, http_url::HttpUrl, outbound::Outbound};
 use wire::RoomId;
 
-use super::{Check, Finding, Status, media_ports};
+use super::media_ports;
+use crate::admin::doctor::{Check, Finding, Status};
 use crate::{
     admin::view::{Checkup, Cluster},
     demo::{self, Target, TestCard},

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Check, Finding, Status, pass};
-use crate::admin::view::{Cluster, Links, Node};
-use crate::load::REACHABILITY_FAULT;
+use super::{Check, Finding, REACHABILITY_FAULT, RELOAD_FAULT, Status, pass};
+use crate::view::{Cluster, Links, Node};
 
 /// Loss on a link from which viewers notice delays.
 const LOSSY_PPM: u32 = 50_000;
@@ -12,7 +11,7 @@ const LOSSY_PPM: u32 = 50_000;
 const QUEUED_US: u32 = 200_000;
 
 /// Leader, voters, roles, clocks, versions and the ledger.
-pub(crate) fn status(cluster: &Cluster) -> Vec<Finding> {
+pub(super) fn status(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = quorum(cluster);
     let is_up = |node: &&Node| node.state == "up" && !node.stopped;
     for role in ["origin", "edge"] {
@@ -136,7 +135,7 @@ fn of_node(node: &Node) -> Vec<Finding> {
             "certificate" => {
                 (Check::Certificates, "see \"Node certificates\" in docs/operate/production.md")
             }
-            "address" | "config" | credentials::settings::NAME | crate::assemble::RELOAD_FAULT => {
+            "address" | "config" | credentials::settings::NAME | RELOAD_FAULT => {
                 (Check::Settings, "see \"Cluster state\" in docs/runbook.md")
             }
             ::cluster::VOTE_FAULT | ::cluster::IDENTITY_FAULT | REACHABILITY_FAULT => {
@@ -154,7 +153,8 @@ fn of_node(node: &Node) -> Vec<Finding> {
 }
 
 /// Cuts, loss and queues on the links between nodes.
-pub(crate) fn links(links: &Links) -> Vec<Finding> {
+#[must_use]
+pub fn links(links: &Links) -> Vec<Finding> {
     let mut findings = Vec::new();
     for link in &links.links {
         let (to, remedy) =

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use config::sharing::SIGNING_KEYS;
 use credentials::renewal::CA_WARN_BEFORE;
 
-use super::{Check, Finding, split_remedy};
-use crate::admin::view::{CertificateExpiry, Checkup, Cluster, MissingReason, NodeCheckup};
-use crate::assemble::membership::VOTER_WITHOUT_ROLE;
-use crate::config::sharing::SIGNING_KEYS;
+use super::{Check, Finding, VOTER_WITHOUT_ROLE, split_remedy};
+use crate::view::{CertificateExpiry, Checkup, Cluster, MissingReason, NodeCheckup};
 
 const DAY_S: u64 = 86_400;
 /// Time before the expiry of a certificate from files from which that is a warning. Certbot renews at 30 days.
@@ -20,7 +19,7 @@ const MIN_UDP_BUFFER_BYTES: u64 = 2 << 20;
 const READ_THE_LOG: &str = "read the node's log, and see docs/runbook.md";
 
 /// The finding of a queried node that reaches no other one, which explains most others.
-pub(crate) fn isolation(cluster: &Cluster, checkup: &Checkup) -> Option<Finding> {
+pub(super) fn isolation(cluster: &Cluster, checkup: &Checkup) -> Option<Finding> {
     let ([own], [_, ..]) = (&checkup.nodes[..], &checkup.missing[..]) else { return None };
     let remedy = "check its network, and that UDP is allowed on the port of cluster.listen; then \
                   run tidewater doctor on another node";
@@ -29,7 +28,7 @@ pub(crate) fn isolation(cluster: &Cluster, checkup: &Checkup) -> Option<Finding>
 }
 
 /// All findings at `now_s`, without the faults that `cluster` already shows.
-pub(crate) fn findings(cluster: &Cluster, checkup: &Checkup, now_s: u64) -> Vec<Finding> {
+pub(super) fn findings(cluster: &Cluster, checkup: &Checkup, now_s: u64) -> Vec<Finding> {
     let mut findings = Vec::new();
     let is_stopped = |id: &str| cluster.nodes.iter().any(|row| row.id == id && row.stopped);
     let is_isolated = isolation(cluster, checkup).is_some();
