@@ -11,7 +11,7 @@ shell=() script=() python=()
 while read -r file; do
   case $file in
     *.sh) shell+=("$file") ;;
-    *.ts | *.mts | *.js | *.mjs) script+=("$file") ;;
+    *.ts | *.tsx | *.mts | *.js | *.mjs) script+=("$file") ;;
     *.py) python+=("$file") ;;
     *) if read -r -n 40 first <"$file" && [[ $first == '#!'*sh ]]; then shell+=("$file"); fi ;;
   esac

@@ -7,5 +7,4 @@ export interface Example {
 }
 export const MINI_PROGRAM: Example;
 export const WEB_PAGE: Example;
-export const WEB_PLAYER: Example;
 export function bundle(example: Example, folder: string): Promise<void>;

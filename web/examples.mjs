@@ -15,13 +15,11 @@ export const MINI_PROGRAM = {
 
 export const WEB_PAGE = {
   folder: join(examples, 'web'),
-  entry: 'src/talk/web-page.ts',
-  file: 'room.js',
+  entry: 'src/element/index.ts',
+  file: 'element.js',
   format: 'es',
   target: 'es2022',
 };
-
-export const WEB_PLAYER = { ...WEB_PAGE, entry: 'src/player/index.ts', file: 'player.js' };
 
 /** @param {import("./examples.d.mts").Example} example @param {string} folder */
 export async function bundle({ entry, file, format, target }, folder) {
@@ -34,12 +32,10 @@ export async function bundle({ entry, file, format, target }, folder) {
       minify: false,
       target,
       lib: { entry: join(import.meta.dirname, entry), formats: [format], fileName: () => file },
-      // The example plays HLS only, with hls.js from a script of its own.
-      rolldownOptions: { external: ['hls.js/light', './flv-engine'], output: { codeSplitting: false, paths: { 'hls.js/light': './hls.js' } } },
     },
   });
 }
 
 if (process.argv[1] === import.meta.filename) {
-  for (const example of [MINI_PROGRAM, WEB_PAGE, WEB_PLAYER]) await bundle(example, example.folder);
+  for (const example of [MINI_PROGRAM, WEB_PAGE]) await bundle(example, example.folder);
 }

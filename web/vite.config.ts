@@ -9,8 +9,9 @@ import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { build, defineConfig, type Plugin, type Rolldown } from 'vite';
 
-/** Where `npm run dev` finds a running edge. */
+/** Where `npm run dev` finds a running edge, and the API for the console. */
 const EDGE = process.env['TIDEWATER_URL'] ?? 'http://127.0.0.1:8080';
+const ADMIN = process.env['TIDEWATER_API'] ?? 'http://127.0.0.1:8081';
 
 const TARGET = ['es2020', 'chrome87', 'firefox78', 'safari14'];
 
@@ -28,8 +29,17 @@ const CONTENT_SECURITY_POLICY = [
   "base-uri 'none'",
   "form-action 'self'",
 ].join('; ');
+/** Products have pictures on the shop's hosts. */
+const SHOP_POLICY = CONTENT_SECURITY_POLICY.replace("img-src 'self'", "img-src 'self' http: https:");
 /** Content steering may send the player to any edge, and tokens are renewed at the application's origin. */
-const PLAYER_POLICY = CONTENT_SECURITY_POLICY.replace('ws: wss:', 'http: https: ws: wss:');
+const playing = (policy: string): string => policy.replace('ws: wss:', 'http: https: ws: wss:');
+const POLICIES: Readonly<Record<string, string>> = {
+  '/watch.html': playing(SHOP_POLICY),
+  '/replay.html': playing(CONTENT_SECURITY_POLICY),
+  '/studio.html': SHOP_POLICY,
+  // Thumbnails are fetched with the API token, and a preview is an edge's watch page.
+  '/console.html': `${CONTENT_SECURITY_POLICY.replace("img-src 'self'", "img-src 'self' blob:")}; frame-src http: https:`,
+};
 
 /** Puts the policy into the built pages; the dev server needs inline code for hot reload. */
 function contentSecurityPolicy(): Plugin {
@@ -39,7 +49,7 @@ function contentSecurityPolicy(): Plugin {
     transformIndexHtml: (_html, { path }) => [
       {
         tag: 'meta',
-        attrs: { 'http-equiv': 'Content-Security-Policy', content: ['/watch.html', '/replay.html'].includes(path) ? PLAYER_POLICY : CONTENT_SECURITY_POLICY },
+        attrs: { 'http-equiv': 'Content-Security-Policy', content: POLICIES[path] ?? CONTENT_SECURITY_POLICY },
         injectTo: 'head-prepend',
       },
     ],
@@ -119,6 +129,7 @@ export default defineConfig({
     proxy: {
       '^/[^/]+/.+\\.(m3u8|m4s|mp4|flv|jpg|json)(\\?.*)?$': { target: EDGE, ws: true },
       '^/wh[ie]p/': { target: EDGE },
+      '^/api/': { target: ADMIN },
       '/healthz': { target: EDGE },
       '^/$': { target: EDGE, bypass: (request) => (wantsJson(request) ? undefined : '/index.html') },
     },
@@ -137,5 +148,5 @@ export default defineConfig({
       },
     },
   },
-  test: { include: ['src/**/*.test.ts', 'client/*.test.ts'] },
+  test: { include: ['src/**/*.test.{ts,tsx}', 'client/*.test.ts'] },
 } as Parameters<typeof defineConfig>[0]);

@@ -5,6 +5,7 @@ mod cli_tls;
 mod examples;
 mod metrics;
 mod openapi;
+mod show;
 mod times;
 mod traces;
 mod watching;

@@ -9,6 +9,7 @@ process.chdir(import.meta.dirname);
 const entry = {
   index: '../src/talk/web-page.ts',
   'mini-program': '../src/talk/mini-program.ts',
+  element: '../src/element/index.ts',
   player: '../src/player/index.ts',
   replay: '../src/recording/index.ts',
 };
@@ -31,4 +32,4 @@ for (const name of readdirSync('dist/types', { recursive: true, encoding: 'utf8'
 }
 // TypeScript takes the module format of declarations from the nearest package.json, as Node does for code.
 cpSync('dist/types', 'dist/cjs/types', { recursive: true });
-writeFileSync('dist/cjs/package.json', '{ "type": "commonjs", "sideEffects": false }\n');
+writeFileSync('dist/cjs/package.json', '{ "type": "commonjs", "sideEffects": ["./element.js"] }\n');

@@ -78,7 +78,7 @@ test.each(['require', 'await import'])('%s loads every entry in Node, with all r
 
 test("the README's code for browsers compiles, and so does code for the released types", () => {
   const files = samples.filter((code) => !isForWeChat(code) && !isReleaseDeclaration(code)).map((code, at) => write(`sample-${at}.mts`, code));
-  expect(files).toHaveLength(3);
+  expect(files).toHaveLength(4);
   files.push(write('video.d.ts', 'declare const video: HTMLVideoElement;'));
   files.push(released('0.1', 'cts'), released('0.2', 'mts'));
   compile('application.d.ts', ...files);

@@ -39,11 +39,11 @@ async function usePages(): Promise<void> {
   await page.waitForSelector('#facts >> text=h264');
   await shot('health');
 
-  await page.goto(`${admin}/console`);
-  await page.click('#rooms >> text=live/demo');
-  await page.click('.series >> text=Messages');
-  for (const text of ['at most 1', 'mean of', 'bob: buy pills']) await page.locator(`#analytics >> text=${text}`).first().waitFor();
-  await page.$eval('#analytics', (section) => section.scrollIntoView());
+  await page.goto(`${admin}/console#moderation`);
+  await page.locator('.cases li', { hasText: 'buy pills' }).filter({ hasText: 'third time today' }).waitFor();
+  await page.goto(`${admin}/console#rooms/live/demo/figures`);
+  await page.locator('.tiles div', { hasText: /Messages\s*1/ }).waitFor();
+  await page.getByText('mean of').first().waitFor();
   await shot('console');
 }
 

@@ -26,6 +26,8 @@ const DESKTOP = { viewport: { width: 1280, height: 800 } };
 const PHONE = { viewport: { width: 390, height: 844 }, deviceScaleFactor: 2, isMobile: true, hasTouch: true };
 /** Complaints kept of each kind. */
 const MAX_COMPLAINTS = 50;
+/** Pages ask for a cover without knowing whether the stream has one yet. */
+const isCover = (url) => /\/cover(\.jpg)?(\?|$)/.test(url);
 
 /**
  * Opens a browser with one page. `autoplay`: sound without a tap, which people's browsers mostly forbid.
@@ -51,11 +53,11 @@ export async function openBrowser({ phone = false, autoplay = true, camera = fal
   const complaints = { console: [], requests: [] };
   const note = (list, text) => list.length < MAX_COMPLAINTS && list.push(text);
   page.on('console', (message) => {
-    if (['error', 'warning'].includes(message.type())) note(complaints.console, message.text());
+    if (['error', 'warning'].includes(message.type()) && !isCover(message.location().url)) note(complaints.console, message.text());
   });
   page.on('pageerror', (error) => note(complaints.console, `uncaught: ${error.message}`));
   page.on('response', (response) => {
-    if (response.status() >= 400) note(complaints.requests, `${response.status()} ${response.url()}`);
+    if (response.status() >= 400 && !(response.status() === 404 && isCover(response.url()))) note(complaints.requests, `${response.status()} ${response.url()}`);
   });
   const close = async () => {
     await context.close();

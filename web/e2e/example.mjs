@@ -3,11 +3,9 @@
  *
  *   node e2e/example.mjs http://127.0.0.1:3000 SESSION_OF_THE_HOST
  *
- * In: the example's back-end, with one live room. hls.js comes from node_modules in the place of its CDN, which the
- * hash in the page compares. Exit status 1 if something does not show, or a request fails.
+ * In: the example's back-end, with one live room. Exit status 1 if something does not show, or a request fails.
  */
 import assert from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
 import { openBrowser } from './browser.mjs';
 
 const [, , backEnd, host] = process.argv;
@@ -15,42 +13,47 @@ assert.ok(backEnd, 'name the back-end');
 
 const { page, complaints, close } = await openBrowser();
 try {
-  const body = await readFile(new URL('../node_modules/hls.js/dist/hls.min.js', import.meta.url));
-  const headers = { 'access-control-allow-origin': '*', 'content-type': 'text/javascript' };
-  await page.context().route(/^https:/, (route) => route.fulfill({ body, headers }));
+  const outside = [];
+  page.on('request', (request) => /^https?:\/\/(?!127\.)/.test(request.url()) && outside.push(request.url()));
   await page.goto(backEnd);
   await page.locator('#rooms a').click();
-  await page.waitForFunction(() => document.querySelector('video').currentTime > 1);
+  const room = page.frameLocator('tidewater-room iframe');
+  await room.locator('#stage[data-state=playing]').waitFor();
+  await room.getByRole('heading', { name: await page.title() }).waitFor();
 
-  const lines = page.locator('#lines');
+  const lines = room.locator('#talk-list');
   const hostile = '<img src=x onerror="document.title=1">';
-  await page.locator('#text').fill(hostile);
-  await page.locator('#text').press('Enter');
-  await lines.getByText(`Guest: ${hostile}`).waitFor();
-  await page.locator('#rose').click();
-  await lines.getByText('Guest gives 1 × rose').waitFor();
-  await page.locator('#coins').getByText('990 coins left').waitFor();
+  await room.locator('#talk-text').fill(hostile);
+  await room.locator('#talk-text').press('Enter');
+  await lines.getByText(hostile).waitFor();
+  await room.getByRole('button', { name: 'Emotes and gifts' }).click();
+  await room.getByRole('button', { name: 'rocket' }).click();
+  await room.getByText('that costs 5000, and you have 1000').waitFor();
+  await room.getByRole('button', { name: 'rose' }).click();
+  await lines.getByText('Thank you for 1 × rose').waitFor();
+  await page.getByText('990 coins').waitFor();
 
   const start = async (activity) => {
     const answer = await fetch(`${backEnd}/activities`, { method: 'POST', headers: { authorization: `Bearer ${host}` }, body: JSON.stringify(activity) });
     assert.ok(answer.ok, await answer.text());
   };
   for (const [activity, button, ...results] of [
-    [{ kind: 'draw', title: 'A teapot', seconds: 12 }, 'Take part · 0'],
-    [{ kind: 'poll', title: 'Which tea?', options: ['Green', 'Black'] }, 'Black · 0', 'Black · 1'],
-    [{ kind: 'product', title: 'Oolong', price: 90, stock: 3 }, 'Buy for 90 · 3 left', 'You bought Oolong', '2 left', '900 coins left'],
-    [{ kind: 'packet', title: 'Red packet', coins: 88, shares: 1 }, 'Open · 1 left', 'You got 88 coins'],
+    [{ kind: 'draw', title: 'A teapot', seconds: 12 }, 'Take part'],
+    [{ kind: 'poll', title: 'Which tea?', options: ['Green', 'Black'] }, 'Black', '100 %'],
+    [{ kind: 'product', title: 'Oolong', price: 90, stock: 3 }, 'Buy', 'You bought Oolong', '2 left', '90 coins'],
+    [{ kind: 'packet', title: 'Red packet', coins: 88, shares: 1 }, 'Open', 'You got 88 coins'],
   ]) {
     await start(activity);
-    await page.getByRole('button', { name: button }).click();
-    for (const result of results) await page.getByText(result).waitFor();
+    await room.locator('#talk-cards').getByRole('button', { name: button }).click();
+    for (const result of results) await room.getByText(result).first().waitFor();
   }
+  await page.getByText('988 coins').waitFor();
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/shop.png`, fullPage: true });
   await lines.getByText('You won: A teapot').waitFor();
-  // The first answer asks for a session.
-  const unexpected = complaints.requests.filter((text) => text !== `401 ${backEnd}/enter`);
-  assert.deepEqual({ unexpected, notice: await page.locator('#notice').textContent() }, { unexpected: [], notice: '' });
-  assert.deepEqual(complaints.console.filter((text) => !text.includes('status of 401')), []);
+  // The first response asks for a session, and the rocket was too expensive.
+  const unexpected = complaints.requests.filter((text) => text !== `401 ${backEnd}/enter` && text !== `402 ${backEnd}/orders`);
+  assert.deepEqual({ unexpected, outside, notice: await page.locator('#notice').textContent() }, { unexpected: [], outside: [], notice: '' });
+  assert.deepEqual(complaints.console.filter((text) => !/status of 40[12]/.test(text)), []);
 } finally {
   await close();
 }

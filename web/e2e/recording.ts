@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict';
 import { parseArgs } from 'node:util';
 import { describeVideos, keepControls, openBrowser } from './browser.mjs';
+import { perform } from './show/visit';
 
 const DAY_MS = 86_400_000;
 const MARKUP = '<b>Sale</b> & more';
@@ -100,23 +101,20 @@ async function replaysOnAChinesePhone(): Promise<void> {
 
 /** Gives the recording a title and a hold in the console, finds it by both, and releases the hold. */
 async function managesInConsole(admin: string): Promise<void> {
-  const answer = async (button: string, field: string, text: string): Promise<void> => {
-    await page.getByRole('button', { name: button }).click();
-    await page.locator('#confirm').getByLabel(field).fill(text);
-    await page.click('#confirm-yes');
-    await page.waitForSelector('#confirm', { state: 'hidden' });
-  };
-  await page.goto(`${admin}/console#recordings`);
-  await page.locator('#recordings tr', { hasText: room ?? '' }).first().click();
-  await answer('Edit…', 'Title', MARKUP);
-  await answer('Place hold…', 'Reason', 'case 1138 & 1139');
-  await page.fill('#search [name=title]', 'sale');
-  await page.check('#search [name=hold]');
-  await page.locator('#recordings tr', { hasText: MARKUP }).filter({ hasText: 'case 1138 & 1139' }).waitFor();
+  await page.goto(`${admin}/console?lang=en#recordings`);
+  await page.getByRole('row', { name: room ?? '' }).getByRole('link').first().click();
+  await perform(page, 'Edit…', { Title: MARKUP });
+  await perform(page, 'Place hold…', { Reason: 'case 1138 & 1139' });
+  await page.goBack();
+  await page.getByLabel('Part of the title').fill('sale');
+  await page.getByLabel('On hold').check();
+  await page.waitForURL(/title=sale.*hold=/);
+  await page.getByRole('row', { name: 'case 1138 & 1139' }).getByRole('link', { name: MARKUP }).click();
+  await perform(page, 'Release hold…', { Reason: 'case closed' });
+  await page.getByRole('row', { name: 'case closed' }).waitFor();
   await shot('console');
-  await answer('Release hold…', 'Reason', 'case closed');
-  await page.waitForSelector('#recording-audit >> text=case closed');
-  await page.waitForSelector('#recordings-note >> text=No recording matches');
+  await page.goBack();
+  await page.getByText('No recording matches').waitFor();
 }
 
 try {

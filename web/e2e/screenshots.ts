@@ -15,6 +15,7 @@ const MESSAGES = [
   { t: 'gift', u: { id: 'u2', n: 'Viewer 2', r: 'member' }, g: 'rose', n: 3 },
   { t: 'chat', u: { id: 'mod', n: 'Moderator', r: 'mod' }, x: 'Questions go in the chat.' },
 ];
+const KEYS = { 'title': 'Test stream', 'host': 'Host', 'card.tea': JSON.stringify({ kind: 'product', title: 'Oolong tea, 100 g', price: '¥90', url: 'https://example.org/' }) };
 
 async function shoot(page: Page, name: string): Promise<void> {
   await page.screenshot({ path: `${folder}/${name}.png`, scale: 'css' });
@@ -27,6 +28,10 @@ async function watch(page: Page, room: string): Promise<void> {
     const data = { ...message, c: `m${index}` };
     await page.request.post(`${admin}/api/v1/rooms/live/${room}/messages`, { data, failOnStatusCode: true });
   }
+  for (const [key, value] of Object.entries(KEYS)) {
+    await page.request.post(`${admin}/api/v1/rooms/live/${room}/moderation`, { data: { action: 'set', key, value }, failOnStatusCode: true });
+  }
+  await page.locator('.show-card').waitFor();
   await page.locator('#talk-list').getByText('Questions go in the chat.').waitFor();
   await keepControls(page);
 }
@@ -41,7 +46,9 @@ try {
   await watch(desktop.page, 'demo');
   await shoot(desktop.page, 'watch');
   await desktop.page.goto(`${admin}/console`);
-  await desktop.page.locator('#links tr', { hasText: /\d ms/ }).first().waitFor();
+  await desktop.page.getByRole('link', { name: 'live/demo' }).click();
+  await desktop.page.locator('main img').waitFor();
+  await desktop.page.getByText('Questions go in the chat.').waitFor();
   await shoot(desktop.page, 'console');
 } finally {
   encoder.kill();

@@ -206,8 +206,9 @@ const phoneScenarios = {
     await shoot(page, 'phone');
     await page.locator('#video').tap(); // brings the controls
     await keepControls(page);
-    await page.locator('#info').tap();
     await page.locator('#protocol').tap();
+    await page.locator('#info').tap();
+    await page.locator('#overlay').waitFor();
     await shoot(page, 'phone-overlay');
     const width = await page.evaluate(() => document.documentElement.scrollWidth);
     assert.equal(width, 390);

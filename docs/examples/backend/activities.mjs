@@ -38,7 +38,7 @@ function split(coins, shares) {
   return sorted.slice(1).map((cut, at) => cut - (sorted[at] ?? 0));
 }
 
-/** @typedef {{ id: string, kind: string, title: string, max?: number, buttons: { label: string, option?: string }[] }} Card */
+/** @typedef {{ id: string, kind: string, title: string, price?: string, max?: number, buttons?: { label: string, option?: string }[] }} Card */
 /** @typedef {{ id: string, room: string, host: string, title: string, seconds: number }} Activity */
 
 export class Activities {
@@ -80,7 +80,7 @@ export class Activities {
   async product(activity, price, max) {
     this.products.set(activity.id, { ...activity, price });
     after(activity.seconds, async () => void this.products.delete(activity.id));
-    await this.open(activity, { kind: 'product', max, buttons: [{ label: `Buy for ${price}` }] }, { open_to: 'api', once: false });
+    await this.open(activity, { kind: 'product', max, price: `${price} coins` }, { open_to: 'api', once: false });
   }
 
   /** The counter keeps the shop from selling more than it has. @param {string} user @param {string} id */

@@ -13,7 +13,7 @@ import { pathToFileURL } from 'node:url';
 import { Activities, Refused } from './activities.mjs';
 
 /** What a gift costs, in your smallest unit. A Map: an object also has `toString` and `__proto__`. */
-const PRICES = new Map([['rose', 10], ['rocket', 5000]]);
+const PRICES = new Map([['heart', 1], ['rose', 10], ['rocket', 5000]]);
 /** What a new user may spend. Yours come from a payment. */
 const WELCOME_COINS = 1000;
 /** How long a session of the app lasts, and how long an order may be used, in seconds. */
@@ -32,9 +32,7 @@ const PAGE_FILES = new Map([
   ['/', ['index.html', 'text/html']],
   ['/live.css', ['live.css', 'text/css']],
   ['/live.js', ['live.js', 'text/javascript']],
-  ['/hls.js', ['hls.js', 'text/javascript']],
-  ['/player.js', ['player.js', 'text/javascript']],
-  ['/room.js', ['room.js', 'text/javascript']],
+  ['/element.js', ['element.js', 'text/javascript']],
 ]);
 
 const now = () => Math.floor(Date.now() / 1000);
@@ -143,7 +141,11 @@ export function backend({ api, apiToken, hookSecret, shopKey, sessionKey, settle
       const { id, name } = user(request);
       const room = `live/${id}`;
       const opened = await tidewater('PUT', `/api/v1/rooms/${room}`, { user: id, name, role: 'host', open: true });
-      titles.set(room, String(title ?? name));
+      titles.set(room, String(title ?? name).slice(0, 80));
+      // The watch page, the room list and the console show these keys.
+      for (const [key, value] of [['title', titles.get(room)], ['host', name]]) {
+        await activities.call('POST', room, 'moderation', { action: 'set', key, value });
+      }
       const { push_url, obs, play, ws, token } = opened;
       return { room, push_url, obs, play, ws, token };
     },

@@ -258,6 +258,8 @@ async fn call_media(api: &mut Caller, rtmp: SocketAddr) -> Result<()> {
         ),
         ("GET rooms/live/d/playout", Value::Null),
         ("GET version", Value::Null),
+        ("GET caller", Value::Null),
+        ("GET cluster/findings", Value::Null),
         ("GET openapi.json", Value::Null),
     ] {
         api.call(request, body).await?;

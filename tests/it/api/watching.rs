@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use testkit::process::Tidewater;
 use testkit::publisher::Publisher;
-use testkit::{eventually, flv, http, tool};
+use testkit::{eventually, flv, http};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
@@ -71,19 +71,5 @@ async fn viewers_are_counted_behind_a_cdn() -> Result<()> {
     ensure!(totals.contains("broadcasts: 1, ") && totals.contains(" 4 at a time"), "{totals}");
     pushing.abort();
     watching.abort();
-    node.kill().await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Chromium"]
-async fn console_forbids_pushes() -> Result<()> {
-    let data = tempfile::tempdir()?;
-    let (node, ready) = Tidewater::dev(data.path(), &["--demo"]).await?;
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../web/e2e/console.mjs");
-    let admin = format!("http://{}", ready.admin);
-    tool::run("node", &[script, &admin, "live/demo"], Duration::from_secs(120)).await?;
-    let push = http::get(ready.admin, "/api/v1/rooms/live/demo/push").await?;
-    let push: Value = serde_json::from_slice(&push.body)?;
-    ensure!(push["forbidden"]["until_unix_s"].is_u64(), "{push}");
     node.kill().await
 }

@@ -1,18 +1,28 @@
 /**
- * The API as the console uses it. In: paths of `/api/v1`. Out: its JSON, or a {@link Problem} with the sentence
- * that the server has for people. A token is kept for as long as the tab.
+ * The API, typed by its OpenAPI document: `call('GET /rooms/{room}', { room })`.
+ *
+ * A failure is a {@link Problem}. The token is kept for as long as the tab.
  */
-import type { Cluster, Links, Problem as ProblemDocument, Room, Rooms, Target, Targets, Viewers } from './openapi';
+import type { Problem as ProblemDocument } from './openapi';
+import { SCOPES, type Operations } from './operations';
+import { t } from './text';
 
 export type * from './openapi';
+export type Operation = keyof Operations;
+export type Request<Name extends Operation> = Operations[Name]['request'] & Options;
+export type Result<Name extends Operation> = Operations[Name]['response'];
 
-/** Pages of rooms that are fetched; of larger clusters the first rooms by name are shown. */
-const MAX_PAGES = 8;
-const PAGE = 500;
-const TIMEOUT_MS = 10_000;
+interface Options {
+  /** An ETag: the request fails if its subject has changed. */
+  readonly match?: string;
+  readonly timeoutMs?: number;
+}
+
+/** Longer than the server waits for its leader or a room's home. */
+const TIMEOUT_MS = 15_000;
 const TOKEN = 'tidewater-token';
 
-/** What went wrong, in the server's words. */
+/** The status is 0 without a response. */
 export class Problem extends Error {
   constructor(
     readonly status: number,
@@ -23,54 +33,59 @@ export class Problem extends Error {
   }
 }
 
-export function keepToken(token: string): void {
-  sessionStorage.setItem(TOKEN, token);
-}
+let scopes: readonly string[] = [];
 
-export const hasToken = (): boolean => sessionStorage.getItem(TOKEN) !== null;
-export const forgetToken = (): void => sessionStorage.removeItem(TOKEN);
+export const session = {
+  hasToken: (): boolean => sessionStorage.getItem(TOKEN) !== null,
+  setToken: (token: string): void => sessionStorage.setItem(TOKEN, token),
+  clearToken: (): void => sessionStorage.removeItem(TOKEN),
+  setScopes: (granted: readonly string[]): void => void (scopes = granted),
+};
 
-/** Asks the node that serves this page. */
-export async function ask<T>(method: string, path: string, body?: object, match?: string): Promise<T> {
-  const answer = await send(method, path, { body, match });
-  return (answer.status === 204 ? undefined : await answer.json().catch(() => ({}))) as T;
-}
+/** Whether the token allows all of these. */
+export const can = (...operations: Operation[]): boolean => operations.every((operation) => scopes.includes(SCOPES[operation]));
 
-interface Sending {
-  readonly body?: object | undefined;
-  readonly match?: string | undefined;
-  readonly timeoutMs?: number;
-}
-
-/** The successful response to a request, with its body unread. */
-export async function send(method: string, path: string, { body, match, timeoutMs = TIMEOUT_MS }: Sending = {}): Promise<Response> {
-  const headers: Record<string, string> = {};
+export async function call<Name extends Operation>(operation: Name, request: Request<Name>): Promise<Result<Name>> {
+  const { query = {}, body, match, timeoutMs = TIMEOUT_MS, ...parameters } = request as Options & { query?: object; body?: object };
+  const [method = '', template = ''] = operation.split(' ');
+  const path = template.replace(/\{(\w+)\}/g, (_, name: string) => encodeParameter(name, String(Reflect.get(parameters, name))));
+  const search = new URLSearchParams(Object.entries(query).filter(([, value]) => (value ?? '') !== '')).toString();
   const token = sessionStorage.getItem(TOKEN);
-  if (token !== null) headers['authorization'] = `Bearer ${token}`;
-  if (body !== undefined) headers['content-type'] = 'application/json';
-  if (match !== undefined) headers['if-match'] = match;
-  const signal = AbortSignal.timeout(timeoutMs);
-  const answer = await fetch(`/api/v1/${path}`, { method, headers, signal, ...(body === undefined ? {} : { body: JSON.stringify(body) }) });
-  if (answer.ok) return answer;
-  const { detail, code } = (await answer.json().catch(() => ({}))) as Partial<ProblemDocument>;
-  throw new Problem(answer.status, detail ?? answer.statusText, code);
+  const headers = { ...(token && { authorization: `Bearer ${token}` }), ...(body && { 'content-type': 'application/json' }), ...(match && { 'if-match': match }) };
+  try {
+    const signal = AbortSignal.timeout(timeoutMs);
+    const response = await fetch(`/api/v1${path}${search && `?${search}`}`, { method, headers, signal, body: body ? JSON.stringify(body) : null });
+    const type = response.headers.get('content-type') ?? '';
+    const content: unknown = type.includes('json') ? await response.json() : type.startsWith('image/') ? await response.blob() : undefined;
+    if (response.ok) return content as Result<Name>;
+    const { detail = `HTTP ${response.status}`, code } = (content ?? {}) as Partial<ProblemDocument>;
+    throw new Problem(response.status, detail, code);
+  } catch (error) {
+    throw error instanceof Problem ? error : new Problem(0, t('This node does not respond.'));
+  }
 }
 
-export const cluster = (): Promise<Cluster> => ask('GET', 'cluster');
-export const links = (limit: number): Promise<Links> => ask('GET', `cluster/links?limit=${limit}`);
-export const viewers = (room: string): Promise<Viewers> => ask('GET', `rooms/${room}/viewers`);
+/** A room has two segments. A segment of dots would lead to another resource. */
+function encodeParameter(name: string, value: string): string {
+  const segments = name === 'room' ? value.split('/') : [value];
+  if (segments.some((segment) => /^\.*$/.test(segment))) throw new Problem(400, t('“{name}” is not a valid name.', { name: value }));
+  return segments.map(encodeURIComponent).join('/');
+}
 
-export const targets = async (room: string): Promise<readonly Target[]> => (await ask<Targets>('GET', `rooms/${room}/targets`)).targets;
+/** For `catch`: null for a resource that does not exist. */
+export function orNull(error: unknown): null {
+  if (error instanceof Problem && error.status === 404) return null;
+  throw error;
+}
 
-/** The active rooms, and whether there are more than these. */
-export async function rooms(): Promise<{ rooms: Room[]; more: boolean }> {
-  const all: Room[] = [];
-  let after = '';
-  for (let page = 0; page < MAX_PAGES; page += 1) {
-    const { rooms, next } = await ask<Rooms>('GET', `rooms?limit=${PAGE}${after}`);
-    all.push(...rooms);
-    if (next === null) return { rooms: all, more: false };
-    after = `&after=${encodeURIComponent(next)}`;
+/** The items of the first `maxPages` pages, and whether there are more. */
+export async function readPages<Item, Cursor>(maxPages: number, get: (after: Cursor | null) => Promise<[Item[], Cursor | null]>): Promise<{ items: Item[]; hasMore: boolean }> {
+  const items: Item[] = [];
+  let after: Cursor | null = null;
+  for (let page = 0; page === 0 || (after !== null && page < maxPages); page += 1) {
+    const [found, next] = await get(after);
+    items.push(...found);
+    after = next;
   }
-  return { rooms: all, more: true };
+  return { items, hasMore: after !== null };
 }

@@ -4,8 +4,8 @@
  * In: `health.json` beside it, once a second. Narrow enough for a phone, or a dock of OBS.
  */
 import './health.css';
-import type { Room } from '../console/api';
-import { bitrate, count, rate, streamFacts } from '../console/words';
+import type { Room } from '../console/openapi';
+import { bitrate, count, rate, streamFacts } from '../page/figures';
 import { barChart } from '../page/chart';
 import { byId, make } from '../page/element';
 import { factList, warningBox } from '../page/facts';

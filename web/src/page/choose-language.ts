@@ -1,13 +1,10 @@
-/** Chooses the language of a viewer's page. Apart from `language.ts`, so that the console does not load the dictionary. */
+/** Chooses the language of a viewer's page. */
 import { CHINESE } from './chinese';
-import { translatePage } from './language';
-import { store, stored } from './storage';
+import { preferredLanguage, translatePage } from './language';
 
-/** Applies the language of `?lang=`, which lasts for the tab, else that of the settings, else the browser's. */
-export function chooseLanguage(): 'en' | 'zh' {
-  const requested = new URLSearchParams(location.search).get('lang') ?? stored('language', 'sessionStorage');
-  store('language', requested, 'sessionStorage');
-  if (!(requested || stored('language') || navigator.language).startsWith('zh')) return 'en';
-  translatePage('zh-Hans', CHINESE);
-  return 'zh';
+/** Applies the preferred language. `own` has the Chinese texts that only this page needs. */
+export function chooseLanguage(own: Readonly<Record<string, string>> = {}): 'en' | 'zh' {
+  const language = preferredLanguage();
+  if (language === 'zh') translatePage('zh-Hans', { ...CHINESE, ...own });
+  return language;
 }

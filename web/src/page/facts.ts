@@ -1,6 +1,6 @@
 /** Lists of facts and warnings about a room, as the console and the health page show them. */
 import './facts.css';
-import type { Warning } from '../console/api';
+import type { Warning } from '../console/openapi';
 import { make } from './element';
 
 export function factList(title: string, rows: readonly (readonly [string, string])[]): HTMLElement {

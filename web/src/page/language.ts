@@ -2,10 +2,18 @@
  * The language of a page. Texts are written in English and looked up sentence by sentence, with `#` for a number.
  * A sentence without a translation stays as it is.
  */
+import { store, stored } from './storage';
 
 let dictionary: ReadonlyMap<string, string> = new Map();
 
 const NUMBER = /\d+(?:[.,]\d+)*/;
+
+/** The language of `?lang=`, which lasts for the tab, else that of the settings, else the browser's. */
+export function preferredLanguage(): 'en' | 'zh' {
+  const requested = new URLSearchParams(location.search).get('lang') ?? stored('language', 'sessionStorage');
+  store('language', requested, 'sessionStorage');
+  return (requested || stored('language') || navigator.language).startsWith('zh') ? 'zh' : 'en';
+}
 
 /** A text in the page's language. */
 export function t(english: string): string {

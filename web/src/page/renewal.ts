@@ -4,20 +4,26 @@ import { roomLabel, type Room } from '../player/room';
 import { TokenKeeper, type TokenSource } from './token-keeper';
 import { fromApplication, fromEmbedder, parseOrigin, TIMEOUT_MS } from './token-sources';
 
+export interface Access {
+  readonly keeper: TokenKeeper;
+  /** The origin of the page around this one, if the address names it. */
+  readonly embedder: string | null;
+}
+
 /** Resolves when the page should connect. `server` is the edge's base URL. */
-export async function keepAccess(room: Room, server: string): Promise<TokenKeeper> {
+export async function keepAccess(room: Room, server: string): Promise<Access> {
   const renewal = takeRenewal(room);
   const token = takeToken(room);
-  const [embedder, application] = [originOf(renewal, 'embedder'), originOf(renewal, 'renew')];
+  const [embedder, application] = [window.parent === window ? null : originOf(renewal, 'embedder'), originOf(renewal, 'renew')];
   let source: TokenSource | null = null;
-  if (embedder !== null && window.parent !== window) source = fromEmbedder(embedder, roomLabel(room), (offered) => keeper.offer(offered));
+  if (embedder !== null) source = fromEmbedder(embedder, roomLabel(room), (offered) => keeper.offer(offered));
   else if (application !== null) source = fromApplication(application, roomLabel(room));
   let aheadMs = 0;
   const keeper = new TokenKeeper(token, source, () => Date.now() + aheadMs);
   keeper.subscribe((newer) => keepToken(room, newer));
   if (source !== null) aheadMs = await serverAheadMs(server);
   await keeper.start();
-  return keeper;
+  return { keeper, embedder };
 }
 
 function originOf(renewal: URLSearchParams, name: string): string | null {

@@ -6,6 +6,10 @@
 export interface Site {
   /** The protocol that the operator has chosen for the watch page. */
   readonly protocol: string | null;
+  /** The page at which viewers pay for gifts. */
+  readonly checkout: string | null;
+  /** Whether a gift is refused without a paid order. */
+  readonly sellsGifts: boolean;
 }
 
 const PRODUCT = 'Tidewater';
@@ -23,7 +27,7 @@ export function setDocumentTitle(text: string): void {
 export async function showSite(server: string): Promise<Site> {
   const url = new URL(`${server}/assets/site.json`, location.href);
   const site: unknown = await fetch(url).then((response) => (response.ok ? response.json() : null)).catch(() => null);
-  const { name, logo, protocol } = (site ?? {}) as Record<string, unknown>;
+  const { name, logo, protocol, checkout, open_gifts: openGifts } = (site ?? {}) as Record<string, unknown>;
   if (typeof name === 'string' && name !== '') {
     siteName = name;
     setDocumentTitle(subject ?? document.title.replace(` · ${PRODUCT}`, ''));
@@ -40,5 +44,6 @@ export async function showSite(server: string): Promise<Site> {
     image.addEventListener('error', () => (image.src = src), { once: true });
     image.src = new URL(logo, url).href;
   }
-  return { protocol: typeof protocol === 'string' ? protocol : null };
+  const text = (value: unknown): string | null => (typeof value === 'string' ? value : null);
+  return { protocol: text(protocol), checkout: text(checkout), sellsGifts: openGifts === false };
 }

@@ -22,6 +22,7 @@ test('the token leaves the address and stays with the tab', () => {
   expect(takeToken(room, page('https://e/watch/live/c', kept))).toBe('a.b.c');
   expect(takeToken({ app: 'live', name: 'd' }, page('https://e/watch/live/d', kept))).toBeNull();
   expect(takeToken(room, page('https://e/watch/live/c?token=x', kept))).toBe('x');
+  expect(['#token=', ''].map((hash) => takeToken(room, page(`https://e/watch/live/c${hash}`, kept)))).toEqual([null, null]);
 });
 
 test('the source of new tokens stays with the tab until another link brings a token', () => {

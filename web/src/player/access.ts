@@ -12,18 +12,18 @@ interface Page {
   readonly sessionStorage: Pick<Storage, 'getItem' | 'setItem'>;
 }
 
-/** The token of this page for a room, if it has one. */
+/** The token of this page for a room, if it has one. An empty `#token=` discards the one that was kept. */
 export function takeToken(room: Room, page: Page = window): string | null {
   const address = new URL(page.location.href);
   const hash = new URLSearchParams(address.hash.slice(1));
   const token = hash.get('token') ?? address.searchParams.get('token');
-  if (token === null || token === '') return kept(page, 'token', room);
+  if (!token && !hash.has('token')) return kept(page, 'token', room) || null;
   hash.delete('token');
   address.searchParams.delete('token');
   address.hash = hash.toString();
   page.history.replaceState(null, '', address.href);
-  keepToken(room, token, page);
-  return token;
+  keepToken(room, token ?? '', page);
+  return token || null;
 }
 
 /** Keeps a token for a reload, and for the room's other pages. */

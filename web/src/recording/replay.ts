@@ -18,6 +18,7 @@ import { withEmotes } from '../talk/emotes';
 import { contentOf, giftLabel } from '../talk/line';
 import { clipId, clock, pathOf, queryOf, Recordings, type AppEvent, type Message, type Replay, type Source, type Span } from './api';
 import { ChatReplay } from './chat';
+import { CHINESE } from './chinese';
 import { offerDownload } from './download';
 import { ReplayList } from './list';
 import { Playback } from './playback';
@@ -39,7 +40,7 @@ const spanQuery = queryOf({ from: span.fromMs, to: span.toMs });
 const video = byId('video', HTMLVideoElement);
 let current = parseInt(clip ?? query.get('broadcast') ?? '', 10);
 
-chooseLanguage();
+chooseLanguage(CHINESE);
 followShape(video);
 setDocumentTitle(`${app}/${name} · ${t('Replays')}`);
 void showSite(server);
@@ -47,7 +48,7 @@ byId('title', HTMLElement).textContent = `${app}/${name}`;
 byId('watch', HTMLAnchorElement).href = `../../watch/${app}/${name}`;
 const share = byId('share', HTMLButtonElement);
 share.onclick = async () => thank(share, (await copyText(location.href)) ? 'Link copied' : 'Copy it from the address bar');
-void keepAccess({ app, name }, server).then((access) => {
+void keepAccess({ app, name }, server).then(({ keeper: access }) => {
   if (access.token !== null) recordings.setToken(access.token);
   access.subscribe((token) => recordings.setToken(token));
   if (!Number.isNaN(current)) play(access);

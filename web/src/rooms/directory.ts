@@ -36,9 +36,9 @@ export async function fetchRooms(signal: AbortSignal): Promise<Directory> {
   return { entries: readRooms(answer), push: readPush(answer) };
 }
 
-/** The RTMP server in an answer. */
+/** The RTMP server in an answer, unless a push needs a credential: the list's visitors have none. */
 export function readPush(answer: unknown): string | null {
-  const push = isRecord(answer) ? answer['push'] : undefined;
+  const push = isRecord(answer) && answer['open_publishing'] !== false ? answer['push'] : undefined;
   return typeof push === 'string' && /^rtmps?:\/\/[^\s/]+\/\w+$/.test(push) ? push : null;
 }
 

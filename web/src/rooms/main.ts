@@ -12,12 +12,13 @@ import { byId } from '../page/element';
 import { t } from '../page/language';
 import { showSite } from '../page/site';
 import { Cards } from './cards';
+import { CHINESE } from './chinese';
 import { fetchRooms, type Entry } from './directory';
 
 const REFRESH_MS = 5_000;
 const TIMEOUT_MS = 8_000;
 
-chooseLanguage();
+chooseLanguage(CHINESE);
 void showSite('.');
 const cards = new Cards(byId('rooms', HTMLElement));
 let timer: ReturnType<typeof setTimeout> | undefined;

@@ -47,6 +47,7 @@ test('a card shows the current title as text, or the name', () => {
 
 test('the RTMP server is told as it is', () => {
   expect(readPush({ push: 'rtmp://h:1936/live' })).toBe('rtmp://h:1936/live');
+  expect(readPush({ push: 'rtmp://h/live', open_publishing: false })).toBeNull();
   expect([{}, { push: 1 }, { push: 'javascript:alert(1)' }, { push: 'rtmp://h/a b' }, null].map(readPush)).toEqual(Array(5).fill(null));
 });
 

@@ -1,6 +1,6 @@
 /** The stream's health as the server sees it, below the preview. */
-import type { Room } from '../console/api';
-import { count, streamFacts } from '../console/words';
+import type { Room } from '../console/openapi';
+import { count, streamFacts } from '../page/figures';
 import { byId } from '../page/element';
 import { factList, warningBox } from '../page/facts';
 import { t } from '../page/language';
@@ -18,8 +18,8 @@ export function followHealth(roomUrl: string, sessionId: () => string | null): v
     const boxes = report?.warnings.map(warningBox) ?? [];
     // Screen readers would repeat a box that is replaced.
     if (warnings.textContent !== boxes.map((box) => box.textContent).join('')) warnings.replaceChildren(...boxes);
-    const rows = report === null ? [] : [...streamFacts(report), ['Viewers', count(report.viewers)] as const];
-    facts.replaceChildren(report === null ? '' : factList(t('Stream health'), rows.map(([name, value]) => [t(name), value])));
+    const rows = report === null ? [] : [...streamFacts(report), [t('Viewers'), count(report.viewers)] as const];
+    facts.replaceChildren(report === null ? '' : factList(t('Stream health'), rows));
     setTimeout(() => void refresh(), REFRESH_MS);
   };
   void refresh();

@@ -14,19 +14,24 @@ import { claimsOf } from '../base/claims';
 import { keepToken, takeToken } from '../player/access';
 import { sentenceOf } from '../player/fault';
 import { parseRoom, roomLabel, watchPath, type Room } from '../player/room';
+import type { RoomClient } from '../talk/client';
 import { openPanel } from '../talk/panel';
 import { offerLanguages } from '../watch/device';
 import { Broadcast } from './broadcast';
 import { Capture, captureProblem } from './capture';
+import { CHINESE } from './chinese';
 import { followHealth } from './health';
+import { offerTools } from './show';
 
 const STUDIO_PATH = /\/studio\/([^/]+\/[^/]+)\/?$/;
 const LABELS = { stopped: 'Preview', connecting: 'Connecting…', live: 'Live', reconnecting: 'Reconnecting', failed: 'Stopped' };
 
-offerLanguages(chooseLanguage());
+offerLanguages(chooseLanguage(CHINESE));
 const server = location.origin + location.pathname.replace(STUDIO_PATH, '');
 const problem = byId('problem', HTMLElement);
-void showSite(server);
+const site = showSite(server);
+/** Whether the room has a stream, by its chat. */
+let isRoomLive = false;
 const named = parseRoom(STUDIO_PATH.exec(location.pathname)?.[1] ?? '');
 if (named === null) problem.textContent = t('No such room');
 else if (!window.isSecureContext) problem.textContent = t('Browsers allow the camera only over HTTPS or on localhost.');
@@ -55,12 +60,30 @@ function open(room: Room): void {
   connectControls(capture, broadcast);
   describe(room);
   followHealth(`${server}/${roomLabel(room)}`, () => broadcast.sessionId);
-  openPanel(room, server, chatToken(room) ?? (claimsOf(token)['role'] === 'host' ? token : null), () => 0);
+  openChat(room, chatToken(room) ?? (claimsOf(token)['role'] === 'host' ? token : null), () => show(capture, broadcast));
   addEventListener('beforeunload', (event) => broadcast.isOn && event.preventDefault());
   // A link with a newer token differs in its fragment alone.
   addEventListener('hashchange', () => location.reload());
   addEventListener('pagehide', () => broadcast.stop());
   document.addEventListener('visibilitychange', () => keepAwake(broadcast));
+}
+
+/** `changed` is called when the room's stream begins or ends. */
+function openChat(room: Room, token: string | null, changed: () => void): void {
+  const note = (isLive = isRoomLive): void => {
+    isRoomLive = isLive;
+    changed();
+  };
+  const client: RoomClient = openPanel(room, {
+    server,
+    token,
+    site,
+    events: {
+      ...(claimsOf(token)['role'] === 'host' && offerTools(() => client)),
+      welcome: ({ state }) => note(state?.live),
+      items: (items) => items.forEach((item) => item.t === 'stream' && note(item.s === 'live')),
+    },
+  });
 }
 
 /** Takes `chat` out of the fragment, and keeps it for a reload. */
@@ -101,7 +124,7 @@ function show(capture: Capture, { status, isOn }: Broadcast): void {
   go.disabled = !isOn && source === null;
   go.classList.toggle('quiet', isOn);
   pill.dataset['state'] = status.name;
-  pill.textContent = t(LABELS[status.name]);
+  pill.textContent = t(status.name === 'stopped' && isRoomLive ? 'An encoder is live' : LABELS[status.name]);
   byId('hint', HTMLElement).hidden = source !== null;
   byId('inset', HTMLElement).hidden = source !== 'screen';
   const pressed = { camera: source === 'camera', screen: source === 'screen', inset: capture.has('camera'), mute: isMuted };

@@ -204,6 +204,11 @@ export class RoomClient<I extends Item = Item> {
     return this.send({ t: 'mod', c: this.newId(), ...act });
   }
 
+  /** For a host: opens the counter `host.poll` with these options, closes it, or removes it before the next poll. */
+  poll(change: 'open' | 'close' | 'remove', options: readonly string[] = []): Promise<Answer> {
+    return this.send({ t: 'mod', c: this.newId(), a: 'poll', v: change, ids: options });
+  }
+
   /** Says something; resolves with what became of it, after a reconnect if need be. */
   chat(text: string, pts?: number, replyTo?: string): Promise<Answer> {
     return this.send({ t: 'chat', c: this.newId(), x: text, pts, re: replyTo });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import simulate from 'miniprogram-simulate';
 import { afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest';
 
-import { MINI_PROGRAM, WEB_PAGE, WEB_PLAYER, bundle } from '../../examples.mjs';
+import { MINI_PROGRAM, WEB_PAGE, bundle } from '../../examples.mjs';
 import { LivePlayerQoe, postsOf, socketsOf, type RequestOptions, type RequestTask, type SocketTask } from './mini-program';
 import { openByHttp } from './http-socket';
 import server from './server-frames.json';
@@ -114,7 +114,7 @@ async function inRoom() {
   return { ...opened, task };
 }
 
-test.each([MINI_PROGRAM, WEB_PAGE, WEB_PLAYER])('$folder/$file is made of these sources', async (example) => {
+test.each([MINI_PROGRAM, WEB_PAGE])('$folder/$file is made of these sources', async (example) => {
   const folder = mkdtempSync(join(tmpdir(), 'room-'));
   await bundle(example, folder);
   const made = readFileSync(join(folder, example.file), 'utf8');
@@ -227,6 +227,18 @@ test('a poll is shown, counted and removed', async () => {
   await vi.waitFor(() => expect(task.sent.at(-1)).toMatchObject({ t: 'count', k: 'p1', opt: '0' }));
   task.say(set(2, ''));
   expect(text()).not.toContain('Which tea?');
+});
+
+test("a product of the studio shows its price, and keys that are no cards are ignored", async () => {
+  const { find, text, task } = await inRoom();
+  const setClipboardData = vi.fn();
+  Object.assign((globalThis as unknown as { wx: object }).wx, { setClipboardData });
+  const product = { kind: 'product', title: 'Oolong', price: '¥90', url: 'https://shop.example/oolong' };
+  const keys = { 'host': 'Mei', 'card.broken': '{', 'card.host.product': JSON.stringify(product) };
+  task.say({ t: 'b', o: 3, m: Object.entries(keys).map(([k, v], at) => ({ t: 'set', id: `k-${at}`, o: at + 1, ts: 0, k, v })) });
+  expect(text()).toMatch(/Mei.*Oolong.*¥90.*Buy/s);
+  find('.choice').dispatchEvent('tap');
+  await vi.waitFor(() => expect(setClipboardData).toHaveBeenCalledWith({ data: product.url }));
 });
 
 test.each([200, 500])('a page that is left before the back-end responds %i opens nothing', async (statusCode) => {

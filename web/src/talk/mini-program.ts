@@ -8,6 +8,7 @@ import { PROTOCOL, type Socket, type SocketEvents } from './client';
 import type { Post } from './http-socket';
 
 export { LivePlayerQoe } from '../qoe/live-player';
+export { cardsOf, type Card } from '../show/cards';
 export { RoomClient } from './client';
 export type { Accepted, Act, Answer, Counters, Events, GiftTotals, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
 export type { ItemOf, RoomItem } from './items';

@@ -26,6 +26,7 @@ class FakeWebSocket {
 }
 
 let client: RoomClient;
+const site = { protocol: null, checkout: null as string | null, sellsGifts: false };
 
 const say = (frame: object): void => FakeWebSocket.last.onmessage({ data: JSON.stringify(frame) });
 const element = <T extends HTMLElement>(id: string): T => document.getElementById(id) as T;
@@ -37,7 +38,7 @@ beforeEach(() => {
   vi.stubGlobal('ResizeObserver', class { observe(): void {} });
   vi.stubGlobal('matchMedia', () => ({ matches: true }));
   document.documentElement.innerHTML = readFileSync(join(import.meta.dirname, '../../watch.html'), 'utf8');
-  client = openPanel({ app: 'live', name: 'frames' }, 'https://e1.example', null, () => null);
+  client = openPanel({ app: 'live', name: 'frames' }, { server: 'https://e1.example', token: null, site: Promise.resolve(site) });
   FakeWebSocket.last.onopen();
   say(server.welcome);
   say(server.batch);
@@ -47,6 +48,20 @@ afterEach(() => {
   client.close();
   vi.useRealTimers();
   vi.unstubAllGlobals();
+});
+
+test('gifts lead to the checkout, and are hidden where they can only be refused', () => {
+  const offered = (changes: Partial<typeof site>) => {
+    Object.assign(site, changes);
+    say({ ...server.welcome, may: ['chat', 'gift'] });
+    return element('talk-gifts').querySelectorAll('button');
+  };
+  const open = vi.spyOn(window, 'open').mockReturnValue(null);
+  expect(offered({ sellsGifts: true })).toHaveLength(0);
+  offered({ checkout: 'https://shop.example/pay?from=live' })[0]!.click();
+  expect(Object.fromEntries(new URL(open.mock.calls[0]![0]!).searchParams)).toEqual({ from: 'live', room: 'live/frames', user: server.welcome.uid, gift: 'rose', count: '1' });
+  offered({ checkout: null, sellsGifts: false })[0]!.click();
+  expect(FakeWebSocket.last.sent.filter((text) => text.includes('"t":"gift"'))).toHaveLength(1);
 });
 
 test('a resumed chat goes on', () => {

@@ -7,9 +7,10 @@
 import './talk.css';
 import { byId, make, makeButton } from '../page/element';
 import { t } from '../page/language';
-import { setDocumentTitle } from '../page/site';
+import { setDocumentTitle, type Site } from '../page/site';
 import { store, stored } from '../page/storage';
 import { roomLabel, type Room } from '../player/room';
+import { Shop } from '../show/shop';
 import { Composer } from './composer';
 import { Danmaku } from './danmaku';
 import { withLinks } from './line';
@@ -19,7 +20,7 @@ import { outlookOf, reasonOf, waitOf, type Pause } from './pause';
 import { askForReport } from './report';
 import { SanctionDialog } from './sanctions';
 import { setting } from './settings';
-import { RoomClient, followNetwork, type Act, type Answer, type Item, type Mode, type Welcome } from './web-page';
+import { RoomClient, followNetwork, type Act, type Answer, type Events, type Item, type Mode, type Welcome } from './web-page';
 
 /** Characters of a message, where the server names no limit. */
 const MAX_LENGTH = 200;
@@ -45,34 +46,51 @@ const WHY: Readonly<Record<string, string>> = {
   unknown_gift: 'There is no such gift.',
   bad_order: 'Gifts for this room are bought in its app.',
   unavailable: 'The room cannot be reached now.',
+  exhausted: 'None are left.',
+  unknown_counter: 'That is over.',
 };
 
 /** A message of a viewer who is ahead waits at most so long for its moment in the picture. */
 const MAX_AHEAD_MS = 30_000;
 
-/** Opens the panel of a room. `latencyS` says how far the picture is behind. */
-export function openPanel(
-  room: Room,
-  origin: string,
-  token: string | null,
-  latencyS: () => number | null,
-  onItems?: (items: readonly Item[]) => void,
-): RoomClient {
+export interface PanelOptions {
+  /** The edge's base URL. */
+  readonly server: string;
+  readonly token: string | null;
+  readonly site: Promise<Site>;
+  /** The origin of the page that embeds this one. */
+  readonly embedder?: string | null;
+  /** How far the video is behind. */
+  readonly latencyS?: () => number | null;
+  /** Handlers of the page, which run after the panel's. */
+  readonly events?: Pick<Events, 'welcome' | 'items' | 'keys' | 'namedCounters'>;
+}
+
+/** Opens the panel of a room. */
+export function openPanel(room: Room, { server, token, site, embedder = null, latencyS = () => 0, events = {} }: PanelOptions): RoomClient {
   const client = new RoomClient({
-    edges: [origin],
+    edges: [server],
     room: roomLabel(room),
     guest: secret(),
     ...(token === null ? {} : { token }),
     ...(stored('name') === '' ? {} : { name: stored('name') }),
     events: {
-      welcome: (welcome) => panel.welcomed(welcome),
+      welcome: (welcome) => {
+        panel.welcomed(welcome);
+        events.welcome?.(welcome);
+      },
       keys: (keys) => {
         panel.showKeys(keys);
-        showTitle(keys.get('title') ?? roomLabel(room));
+        showTitle(keys.get('title') ?? roomLabel(room), keys.get('host') ?? '');
+        events.keys?.(keys);
+      },
+      namedCounters: (counters) => {
+        panel.shop.show(undefined, counters);
+        events.namedCounters?.(counters);
       },
       items: (items, leftOut) => {
         panel.add(items, leftOut);
-        onItems?.(items);
+        events.items?.(items, leftOut);
       },
       counters: (counters) => panel.count(counters.on, counters.like),
       lost: (retryInMs, code, way) => {
@@ -81,18 +99,20 @@ export function openPanel(
       },
     },
   });
-  const panel: Panel = new Panel(client, () => Math.round(client.now() - (latencyS() ?? 0) * 1000));
+  const panel: Panel = new Panel(client, () => Math.round(client.now() - (latencyS() ?? 0) * 1000), roomLabel(room), site, embedder);
   followNetwork(client);
   client.start();
   return client;
 }
 
-function showTitle(title: string): void {
+function showTitle(title: string, host: string): void {
   setDocumentTitle(title);
   byId('title', HTMLElement).textContent = title;
+  byId('host', HTMLElement).textContent = host;
 }
 
 class Panel {
+  readonly shop: Shop;
   private readonly list = new MessageList((item) => this.actionsOf(item));
   private readonly composer = new Composer((text, replyTo) => this.send(text, replyTo));
   private readonly box = this.composer.box;
@@ -105,6 +125,7 @@ class Panel {
   private readonly danmaku = new Danmaku(byId('danmaku', HTMLElement));
   private readonly sanctions = new SanctionDialog((act) => this.client.moderate(act));
   private may: readonly string[] = [];
+  private gifts = '';
   /** Where history goes on after a page that had no message before this one. */
   private skipped: { readonly oldest: Item; readonly next: string | undefined } | null = null;
   private liked = 0;
@@ -117,7 +138,12 @@ class Panel {
   constructor(
     private readonly client: RoomClient,
     private readonly streamMs: () => number,
+    room: string,
+    site: Promise<Site>,
+    embedder: string | null,
   ) {
+    const say = (text: string): unknown => (this.note.textContent = text);
+    this.shop = new Shop({ client, room, say, viewer: () => this.list.viewer.id, explain: (request) => this.explain(request), changed: () => this.offerGifts() }, site, embedder);
     const name = setting('name', ({ value }) => (this.list.viewer.name = value));
     name.addEventListener('change', () => client.rename(name.value));
     byId('talk-settings', HTMLButtonElement).addEventListener('click', () => byId('settings', HTMLDialogElement).showModal());
@@ -157,8 +183,13 @@ class Panel {
     this.pin.hidden = !keys.has('pin');
     this.pin.replaceChildren(...withLinks(keys.get('pin') ?? ''), ...this.moderation({ Unpin: [{ a: 'pin', v: '' }] }));
     this.sanctions.showMode(JSON.parse(keys.get('mode') ?? '{}') as Mode);
-    const gifts = this.may.includes('gift') ? (keys.get('gifts') ?? GIFTS) : '';
-    this.composer.offer(gifts, (gift) => void this.explain(this.client.gift(gift, 1)));
+    this.gifts = this.may.includes('gift') ? (keys.get('gifts') ?? GIFTS) : '';
+    this.offerGifts();
+    this.shop.show(keys);
+  }
+
+  private offerGifts(): void {
+    this.composer.offer(this.shop.hasGifts ? this.gifts : '', (gift) => this.shop.give(gift));
   }
 
   /** Says why there is no chat, and for how long. What is written meanwhile is sent when it is back. */

@@ -1,6 +1,7 @@
 /** The room client as web pages import it: the main entry of the package `tidewater-client`. */
 import type { RoomClient } from './client';
 
+export { cardsOf, type Card } from '../show/cards';
 export { RoomClient } from './client';
 export type { Accepted, Act, Answer, Counters, Events, GiftTotals, Item, Mode, NamedCounters, Options, Refused, RoomState, User, Welcome } from './client';
 export type { ItemOf, RoomItem } from './items';

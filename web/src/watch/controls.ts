@@ -56,7 +56,7 @@ export class Controls {
       [this.bigPlay, 'toggle-play'],
       [this.mute, 'toggle-mute'],
       [this.live, 'go-live'],
-      [byId('info', HTMLButtonElement), 'toggle-overlay'],
+      [byId('info', HTMLInputElement), 'toggle-overlay'],
       [byId('help-button', HTMLButtonElement), 'help'],
       [this.fullscreen, 'toggle-fullscreen'],
     ];

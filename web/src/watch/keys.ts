@@ -39,7 +39,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
 export function commandOf(pressed: Pressed, focus: Element | null): Command | null {
   if (pressed.ctrlKey || pressed.metaKey || pressed.altKey) return null;
   const command = COMMANDS[pressed.key.toLowerCase()] ?? null;
-  if (focus?.closest('dialog, textarea, select, [contenteditable], input:not([type=range]):not([type=radio])')) return null;
+  if (focus?.closest('dialog, textarea, select, [contenteditable], input:not([type=range]):not([type=radio]):not([type=checkbox])')) return null;
   if (focus?.closest('input, #talk-list') && (command === 'volume-up' || command === 'volume-down')) return null;
   if (command === 'toggle-play' && pressed.key === ' ' && focus?.closest('button, a, summary, input')) return null;
   return command;

@@ -2,8 +2,8 @@
  * The player page, assembled: finds the room in the address, builds the player and the parts of the page,
  * and connects the two.
  *
- * In: `/watch/{app}/{name}`, optionally `?protocol=auto|stream|llhls|hls|flv|wsflv|webrtc`, `?q=480p`, `#token=…`, and `#renew=…` or
- * `#embedder=…`. Out: the page, and `window.tidewater.stats()`. The layout leaves a column for a side panel (`.side` in
+ * In: `/watch/{app}/{name}`, optionally `?protocol=auto|stream|llhls|hls|flv|wsflv|webrtc`, `?q=480p`, `?embed`, `#token=…`, and
+ * `#renew=…` or `#embedder=…`. Out: the page, and `window.tidewater.stats()`. The layout leaves a column for a side panel (`.side` in
  * the style sheet).
  */
 import './watch.css';
@@ -18,10 +18,9 @@ import { t } from '../page/language';
 import { chooseLanguage } from '../page/choose-language';
 import { copyText, thank } from '../page/copy';
 import { byId } from '../page/element';
-import { keepAccess } from '../page/renewal';
+import { keepAccess, type Access } from '../page/renewal';
 import { followShape } from '../page/shape';
-import { setDocumentTitle, showSite, type Site } from '../page/site';
-import type { TokenKeeper } from '../page/token-keeper';
+import { setDocumentTitle, showSite } from '../page/site';
 import { SeekBar } from '../recording/dvr';
 import { Absence } from './absence';
 import { CaptionButton } from './caption-button';
@@ -50,23 +49,27 @@ declare global {
 const VOLUME_STEP = 0.05;
 /** Time for which playback waits for the operator's settings. */
 const SITE_WAIT_MS = 3_000;
+/** A start that is quicker needs no poster, and is not delayed by one. */
+const POSTER_AFTER_MS = 1_000;
 
 offerLanguages(chooseLanguage());
 followViewport();
+document.documentElement.classList.toggle('embedded', new URLSearchParams(location.search).has('embed'));
 const server = serverBase(location);
-const protocol = chooseProtocol(showSite(server));
+const site = showSite(server);
+const protocol = chooseProtocol();
 const room = roomFromPath(location.pathname);
 if (room === null) showBadName();
 else void Promise.all([keepAccess(room, server), protocol]).then(([access, wanted]) => watch(room, access, wanted));
 
 /** The protocol in the page's address, or else the operator's. */
-async function chooseProtocol(site: Promise<Site>): Promise<Choice> {
+async function chooseProtocol(): Promise<Choice> {
   const named = parseProtocol(new URLSearchParams(location.search).get('protocol'));
   const late = new Promise<null>((resolve) => setTimeout(() => resolve(null), SITE_WAIT_MS));
   return named ?? earlyChoice() ?? parseProtocol((await Promise.race([site, late]))?.protocol ?? null) ?? DEFAULT_PROTOCOL;
 }
 
-function watch(room: Room, access: TokenKeeper, wanted: Choice): void {
+function watch(room: Room, { keeper: access, embedder }: Access, wanted: Choice): void {
   const { token } = access;
   const video = byId('video', HTMLVideoElement);
   const abilities = detectAbilities(video);
@@ -142,7 +145,9 @@ function watch(room: Room, access: TokenKeeper, wanted: Choice): void {
   window.tidewater = { stats: () => player.stats() };
   player.start();
   // A browser opens its WebSockets to one host in turn, and the video's is more urgent.
-  setTimeout(() => (chat = openPanel(room, server, access.token, () => player.stats().latency_s, (items) => absence.follow(items))));
+  const panel = { server, site, embedder, latencyS: () => player.stats().latency_s, events: { items: absence.follow.bind(absence) } };
+  setTimeout(() => (chat = openPanel(room, { ...panel, token: access.token })));
+  setTimeout(() => ['loading', 'paused'].includes(player.state.name) && still.showPoster(`${server}/${roomLabel(room)}`, access.token, video), POSTER_AFTER_MS);
   access.subscribe((newer, isRenewal) => (isRenewal ? player.renewToken(newer) : player.setToken(newer)));
   access.subscribe((newer) => chat?.setToken(newer));
 }
@@ -177,7 +182,7 @@ function obey(command: Command, { player, seekBar, overlay, stage, help }: Parts
       break;
     case 'toggle-overlay':
       overlay.toggle();
-      byId('info', HTMLButtonElement).setAttribute('aria-pressed', String(overlay.shown));
+      byId('info', HTMLInputElement).checked = overlay.shown;
       break;
     case 'toggle-danmaku':
       byId('danmaku-on', HTMLInputElement).click();

@@ -66,7 +66,7 @@ export class Menu {
   private open(open: boolean): void {
     this.menu.hidden = !open;
     this.button.setAttribute('aria-expanded', String(open));
-    if (open) this.menu.querySelector<HTMLInputElement>('input:checked')?.focus();
+    if (open) this.menu.querySelector<HTMLInputElement>('[type=radio]:checked')?.focus();
   }
 
   private element({ value, label, detail, obstacle }: Option): HTMLLabelElement {

@@ -648,6 +648,16 @@ var RoomClient = class {
 			...act
 		});
 	}
+	/** For a host: opens the counter `host.poll` with these options, closes it, or removes it before the next poll. */
+	poll(change, options = []) {
+		return this.send({
+			t: "mod",
+			c: this.newId(),
+			a: "poll",
+			v: change,
+			ids: options
+		});
+	}
 	/** Says something; resolves with what became of it, after a reconnect if need be. */
 	chat(text, pts, replyTo) {
 		return this.send({
@@ -1317,6 +1327,48 @@ var LivePlayerQoe = class {
 		this.stop();
 	}
 };
+// src/show/cards.ts
+var PREFIX = "card.";
+/** The options that a counter can have. */
+var MAX_BUTTONS = 16;
+/** Without `URL`, which mini programs lack. */
+var isWebUrl = (text) => typeof text === "string" && /^https?:\/\/[^\s/]\S*$/i.test(text);
+/** The cards among a room's keys. */
+function cardsOf(keys) {
+	return [...keys].flatMap(([key, value]) => key.startsWith(PREFIX) && readCard(key.slice(5), value) || []);
+}
+function readCard(id, value) {
+	const { kind, title, buttons, price, url, image, max, closed } = fieldsOf(parse(value));
+	if (typeof kind !== "string" || typeof title !== "string") return null;
+	return {
+		id,
+		kind,
+		title,
+		buttons: Array.isArray(buttons) ? buttons.slice(0, MAX_BUTTONS).flatMap(readButton) : [],
+		...typeof price === "string" || typeof price === "number" ? { price: String(price) } : {},
+		...isWebUrl(url) ? { url } : {},
+		...isWebUrl(image) ? { image } : {},
+		...typeof max === "number" ? { max } : {},
+		...closed === true ? { closed } : {}
+	};
+}
+function readButton(value) {
+	const { label, option } = fieldsOf(value);
+	return typeof label === "string" ? [typeof option === "string" ? {
+		label,
+		option
+	} : { label }] : [];
+}
+function parse(text) {
+	try {
+		return JSON.parse(text);
+	} catch (_unused) {
+		return null;
+	}
+}
+function fieldsOf(value) {
+	return typeof value === "object" && value !== null ? value : {};
+}
 // src/talk/pause.ts
 var FINAL = {
 	4001: "This page does not fit the server any more. Reload it to chat.",
@@ -1437,6 +1489,7 @@ function utf8Lines(tell) {
 }
 exports.LivePlayerQoe = LivePlayerQoe;
 exports.RoomClient = RoomClient;
+exports.cardsOf = cardsOf;
 exports.postsOf = postsOf;
 exports.reasonOf = reasonOf;
 exports.socketsOf = socketsOf;

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { Problem, type Recording, type Recordings } from '../api';
+import type { Recording, Recordings } from '../api';
 import { staffLinks } from './links';
 import { MAX_REQUESTS, queryOf, readPage } from './search';
-import { auditAction, expiry, explain, missingRanges, missingSummary } from './words';
+import { auditAction, expiry, missingRanges, missingSummary } from './words';
 
 beforeEach(() => void vi.stubEnv('TZ', 'Asia/Shanghai'));
 afterEach(() => void vi.unstubAllEnvs());
@@ -40,7 +40,7 @@ test('missing ranges are summed by cause', () => {
   expect(missingSummary({ missing: [], gaps: 0 })).toBe('');
   expect(missingSummary({ missing, gaps: 3 })).toBe('5 s lost, 2 min paused');
   expect(missingSummary({ missing, gaps: 30 })).toBe('30 ranges; at least 5 s lost, 2 min paused');
-  expect(missingRanges({ missing })[0]).toEqual(['Lost', '2026-03-01 20:00:00, for 1 s']);
+  expect(missingRanges({ missing })[0]).toEqual(['2026-03-01 20:00:00', '1 s lost']);
 });
 
 test('a recording without an expiry is held, kept or unknown', () => {
@@ -52,12 +52,6 @@ test('audit entries name the values that were set', () => {
   expect(auditAction({ action: 'update', detail: { title: 'Sale', visibility: null } })).toBe('Changed: title “Sale”, visibility as its room');
   expect(auditAction({ action: 'expire', detail: { bytes: 2_500_000_000 } })).toBe('Expired: 2.5 GB');
   expect(auditAction({ action: 'newer', detail: {} })).toBe('newer');
-});
-
-test('errors name their remedy', () => {
-  expect(explain(new Problem(409, 'off', 'not_configured'))).toContain('record.store');
-  expect(explain(new Problem(403, 'it lacks the scope rooms', 'scope_missing'))).toMatch(/scope rooms\. .*Change token/);
-  expect(explain(new TypeError('Failed to fetch'))).toBe('This node does not respond.');
 });
 
 test('links for staff keep the prefix of the edge, and need a token for a private recording', () => {

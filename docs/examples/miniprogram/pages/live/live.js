@@ -5,7 +5,7 @@
  * What is played and who may talk comes from the app's back-end; the room client does the rest: it comes again
  * when the connection is lost, and tells nothing twice.
  */
-const { LivePlayerQoe, RoomClient, postsOf, reasonOf, socketsOf } = require('../../lib/room');
+const { LivePlayerQoe, RoomClient, cardsOf, postsOf, reasonOf, socketsOf } = require('../../lib/room');
 const { ask } = require('../../lib/backend');
 
 /** Lines kept on the screen. */
@@ -27,7 +27,7 @@ const WHY = {
 Component({
   properties: { room: String, player: String },
 
-  data: { title: '', src: '', online: 0, likes: 0, cards: [], lines: [], last: '', draft: '', coins: null, pause: '' },
+  data: { title: '', host: '', src: '', online: 0, likes: 0, cards: [], lines: [], last: '', draft: '', coins: null, pause: '' },
 
   lifetimes: {
     attached() {
@@ -134,22 +134,23 @@ Component({
     /** Polls, products, red packets and draws: the keys `card.…` of the room, with their counters. */
     showCards(keys, counters) {
       Object.assign(this, { keys, counters });
-      const cards = [...keys].filter(([key]) => key.startsWith('card.')).map(([, value]) => JSON.parse(value));
-      for (const { id, max, buttons } of cards) {
-        const { v = 0, by = {} } = counters[id] || {};
-        for (const button of buttons) {
-          const count = button.option ? by[button.option] || 0 : v;
-          button.text = `${button.label} · ${max ? `${max - count} left` : count}`;
-        }
-      }
-      this.setData({ cards });
+      const cards = cardsOf(keys).map((card) => {
+        const { v = 0, by = {} } = counters[card.id] || {};
+        const isOver = card.closed === true || (card.max !== undefined && v >= card.max);
+        const choices = card.kind === 'product' && card.buttons.length === 0 ? [{ label: 'Buy' }] : card.buttons;
+        const buttons = choices.map(({ label, option }) => ({ option, text: option === undefined ? label : `${label} · ${by[option] || 0}` }));
+        return { ...card, buttons, isOver, left: card.max === undefined ? '' : `${Math.max(0, card.max - v)} left` };
+      });
+      this.setData({ cards, title: keys.get('title') || this.data.title, host: keys.get('host') || '' });
     },
 
     async onCard(event) {
       const { card, button } = event.currentTarget.dataset;
-      const { id, kind, buttons } = this.data.cards[card];
-      if (kind === 'product') await ask('/buy', { id }).then(({ coins }) => this.setData({ coins }), (error) => this.say(error.message));
-      else this.explain(await this.client.count(id, buttons[button].option));
+      const { id, kind, url, buttons } = this.data.cards[card];
+      if (kind !== 'product') this.explain(await this.client.count(id, buttons[button].option));
+      // A mini program can open only its own domains: navigate to your product page here.
+      else if (url) wx.setClipboardData({ data: url });
+      else await ask('/buy', { id }).then(({ coins }) => this.setData({ coins }), (error) => this.say(error.message));
     },
 
     onDraft(event) {

@@ -1,0 +1,1 @@
+function e(e){return(t,n={})=>(typeof document<`u`&&document.documentElement.lang.startsWith(`zh`)?e[t]:t).replace(/\{(\w+)\}/g,(e,t)=>String(n[t]))}export{e as t};

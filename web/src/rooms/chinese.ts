@@ -1,0 +1,23 @@
+/** The texts of the room list in simplified Chinese, besides those of `page/chinese.ts`. */
+export const CHINESE: Readonly<Record<string, string>> = {
+  'Live now · Tidewater': '正在直播 · Tidewater',
+  'Live now': '正在直播',
+  'Room name': '直播间名称',
+  'Watch': '观看',
+  'Idle': '空闲',
+  'viewer': '人观看',
+  'viewers': '人观看',
+  'Looking for live rooms…': '正在查找直播间…',
+  'Nobody is live at the moment.': '当前没有直播。',
+  'Rooms appear here by themselves.': '开播后将自动显示。',
+  'The server cannot be reached right now.': '暂时无法连接服务器。',
+  'Trying again…': '正在重试…',
+  'Go live': '开始直播',
+  'Push RTMP to this server; replace': '向本服务器推送 RTMP 流，并把',
+  "by your room's name.": '换成你的直播间名称。',
+  'A key frame every one or two seconds keeps the latency low.': '关键帧间隔设为一到两秒可保持低延迟。',
+  'OBS: server': 'OBS：服务器',
+  'OBS: stream key': 'OBS：推流码',
+  'ffmpeg: a file': 'ffmpeg：文件',
+  'ffmpeg: test card': 'ffmpeg：测试画面',
+};
