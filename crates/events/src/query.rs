@@ -25,8 +25,13 @@ pub(crate) trait Engine {
         read: fn(&Self::Row<'_>) -> Result<T, BadRow>,
     ) -> Result<Vec<T>, Self::Failure>;
 
-    /// Runs statements in order, in one round trip; returns the number of rows changed.
-    async fn change(&self, queries: Vec<Query>) -> Result<u64, Self::Failure>;
+    /// Runs statements in order, in one round trip; returns the number of rows that each has changed.
+    async fn change_each(&self, queries: Vec<Query>) -> Result<Vec<u64>, Self::Failure>;
+
+    /// Like [`Self::change_each`], and returns the sum.
+    async fn change(&self, queries: Vec<Query>) -> Result<u64, Self::Failure> {
+        Ok(self.change_each(queries).await?.into_iter().sum())
+    }
 
     /// Waits for open transactions that may commit ids below those that are visible now.
     async fn wait_for_writers(&self) -> Result<(), Self::Failure>;

@@ -124,7 +124,8 @@ async fn number<E: Engine>(engine: &E, query: Query) -> Result<u64, E::Failure> 
     Ok(engine.select(&query, |row| rows::number(row, 0)).await?.pop().unwrap_or(0))
 }
 
-/// Stores the batches that are not repetitions, and returns their events. Needs a transaction.
+/// Stores the batches that are not repetitions, and returns their new events: after a failover, the next home sends
+/// recent messages again. Needs a transaction.
 pub(crate) async fn store_events<'a, E: Engine>(
     engine: &E,
     jobs: &'a [Job],
@@ -143,18 +144,21 @@ pub(crate) async fn store_events<'a, E: Engine>(
     let oldest_ms = jobs.iter().flat_map(events_of).map(|event| event.at_unix_ms).min();
     let (new, erased) =
         try_join(try_join_all(claims), erasure::Recent::read(engine, oldest_ms)).await?;
-    let new: Vec<&Job> = new.into_iter().flatten().collect();
-    let mut changes = Vec::new();
-    for job in &new {
-        let events = crate::broadcasts::measured(engine, events_of(job)).await?;
-        for event in events.iter().filter_map(|event| erased.apply(event)) {
-            changes.extend(insertions(&job.from, &event));
+    let (mut changes, mut inserted_at) = (Vec::new(), Vec::new());
+    for job in new.into_iter().flatten() {
+        let measured = crate::broadcasts::measured(engine, events_of(job)).await?;
+        for (received, event) in events_of(job).iter().zip(measured.iter()) {
+            if let Some(event) = erased.apply(event) {
+                inserted_at.push((changes.len(), received));
+                changes.extend(insertions(&job.from, &event));
+            }
         }
     }
-    engine.change(changes).await?;
-    Ok(new.into_iter().flat_map(events_of).collect())
+    let rows = engine.change_each(changes).await?;
+    Ok(inserted_at.into_iter().filter(|(at, _)| rows[*at] > 0).map(|(_, event)| event).collect())
 }
 
+/// The statements that store an event; the first inserts its row.
 fn insertions(from: &NodeId, event: &Event) -> Vec<Query> {
     let history = history::changes(event);
     let is_message = matches!(event.kind, EventKind::CHAT | EventKind::APP) && !history.is_empty();

@@ -54,11 +54,11 @@ impl Engine for Client {
         rows.iter().map(|row| read(row).map_err(Failure::Row)).collect()
     }
 
-    async fn change(&self, queries: Vec<Query>) -> Result<u64, Failure> {
+    async fn change_each(&self, queries: Vec<Query>) -> Result<Vec<u64>, Failure> {
         let run = |query: Query| async move {
             statement::execute(self, query.sql, &values(&query)).await
         };
-        Ok(try_join_all(queries.into_iter().map(run)).await?.into_iter().sum())
+        Ok(try_join_all(queries.into_iter().map(run)).await?)
     }
 
     /// Later transactions queue up behind this one, so it gives up soon, and the rollback releases the lock at once.

@@ -31,11 +31,11 @@ impl Engine for Connection {
         rows.and_then(|row| read(row).map_err(Failure::Row)).collect()
     }
 
-    async fn change(&self, queries: Vec<Query>) -> Result<u64, Failure> {
+    async fn change_each(&self, queries: Vec<Query>) -> Result<Vec<u64>, Failure> {
         let run = |query: Query| {
             Ok(self.prepare_cached(query.sql)?.execute(params_from_iter(query.parameters))? as u64)
         };
-        queries.into_iter().map(run).sum()
+        queries.into_iter().map(run).collect()
     }
 
     /// There is one writer, which commits in the order of ids.

@@ -59,6 +59,7 @@ async fn check(store: &Store) {
     erasure(store).await;
     erasure_of_addresses_and_late_events(store).await;
     attendance(store).await;
+    inherited_messages(store).await;
 }
 
 /// Asks until the store is connected.
@@ -126,6 +127,18 @@ async fn minutes(store: &Store) {
         stats(store, "g", None).await.totals,
         RoomCounts { gifts: 4, gift_value: 20, ..RoomCounts::default() }
     );
+}
+
+/// A room's next home sends recent messages again, in a batch of its own.
+async fn inherited_messages(store: &Store) {
+    let message = |o| Event {
+        room: Some(room("moved")),
+        ..with_detail(EventKind::CHAT, o, &json!({"id": format!("m{o}"), "o": o, "text": "x"}))
+    };
+    for batch in [1..3, 1..4] {
+        ask(store, Request::StoreEvents(batch.map(message).collect())).await;
+    }
+    assert_eq!(stats(store, "moved", None).await.totals.messages, 3);
 }
 
 async fn cursors(store: &Store) {
