@@ -477,6 +477,10 @@ pub struct People {
     /// Members in all.
     #[prost(uint64, tag = "3")]
     pub on: u64,
+    /// In the response to [`Who::me`]: whether the member is muted.
+    #[prost(bool, tag = "4")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub muted: bool,
 }
 
 /// See [`Server::Held`].

@@ -189,6 +189,10 @@ pub struct Who {
     /// The client's id of it.
     #[prost(string, tag = "1")]
     pub c: String,
+    /// Asks about the member itself instead of the list.
+    #[prost(bool, tag = "2")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub me: bool,
 }
 
 /// See [`Client::App`].

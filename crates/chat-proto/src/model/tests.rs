@@ -138,7 +138,7 @@ fn server() -> impl Strategy<Value = Server> {
         (text(), items(), prop::option::of(text()))
             .prop_map(|(c, m, next)| Server::History(HistoryPage { c, m, next })),
         (text(), prop::collection::vec(user(), 0..3), number())
-            .prop_map(|(c, u, on)| Server::Who(People { c, u, on })),
+            .prop_map(|(c, u, on)| Server::Who(People { c, u, on, muted: on % 2 == 0 })),
         text().prop_map(|c| Server::Held(Held { c })),
         (
             prop::option::of(text()),
@@ -192,7 +192,7 @@ fn client() -> impl Strategy<Value = Client> {
         ),
         moderate(),
         (text(), text()).prop_map(|(c, token)| Client::Token(Renew { c, token })),
-        text().prop_map(|c| Client::Who(Who { c })),
+        (text(), any::<bool>()).prop_map(|(c, me)| Client::Who(Who { c, me })),
         (text(), text(), prop::option::of(number())).prop_map(|(c, x, pts)| Client::Chat(Say {
             c,
             re: pts.map(|_| x.clone()),

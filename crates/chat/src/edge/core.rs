@@ -472,7 +472,13 @@ impl Core {
 
     /// The answer to a request for the list of members.
     pub(crate) fn member_list(&self, c: String) -> People {
-        People { c, u: self.listed.clone(), on: self.stats.on }
+        People { c, u: self.listed.clone(), on: self.stats.on, muted: false }
+    }
+
+    /// Like [`Self::member_list`], of one member.
+    pub(crate) fn own_entry(&self, c: String, user: &User, from: IpAddr, unix_ms: u64) -> People {
+        let muted = self.sanctions.binding(user, from, unix_ms).is_some();
+        People { c, u: vec![user.clone()], on: self.stats.on, muted }
     }
 
     /// Which messages members see: `full` or `sampled`.

@@ -90,16 +90,17 @@ impl HttpMember {
             self.room.shared.metrics.refuse(code);
             Some(refusal(cid, code, retry_ms))
         };
-        let (cid, action) = match self.room.decide(&self.user, self.permissions, message) {
-            Decision::Forward(cid, action) => (cid, action),
-            Decision::Reject(cid, code, retry_ms) => return refused(cid, code, retry_ms),
-            Decision::Reply(answer) => return Some(answer),
-            // Each request has its own token.
-            Decision::RenewToken(c, _) => {
-                return Some(Server::Ok(Accepted { c, ..Accepted::default() }));
-            }
-            Decision::Handled | Decision::Misplaced => return None,
-        };
+        let (cid, action) =
+            match self.room.decide(&self.user, self.source.address, self.permissions, message) {
+                Decision::Forward(cid, action) => (cid, action),
+                Decision::Reject(cid, code, retry_ms) => return refused(cid, code, retry_ms),
+                Decision::Reply(answer) => return Some(answer),
+                // Each request has its own token.
+                Decision::RenewToken(c, _) => {
+                    return Some(Server::Ok(Accepted { c, ..Accepted::default() }));
+                }
+                Decision::Handled | Decision::Misplaced => return None,
+            };
         let (reply_to, answer) = oneshot::channel();
         let (reply_to, user) = (ReplyTo::Once(reply_to), User::clone(&self.user));
         let source = self.source;

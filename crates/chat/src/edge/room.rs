@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use wire::RoomId;
 use wire::events::EventKind;
 use wire::room::model::{
-    Accepted, Emit, History, Moderate, NewReport, Position, Refused, Say, Welcome,
+    Accepted, Emit, History, Moderate, NewReport, Position, Refused, Say, Welcome, Who,
 };
 use wire::room::relay::{AppEvent, FrameId, MessageContent, ModerationAction};
 use wire::room::{Client, Code, Role, Server, User, text};
@@ -195,6 +195,7 @@ impl ChatRoom {
     pub(super) fn decide(
         &self,
         user: &User,
+        address: IpAddr,
         permissions: Permissions,
         message: Client,
     ) -> Decision {
@@ -231,10 +232,7 @@ impl ChatRoom {
                 Ok(()) => self.decide_moderation(user, request),
                 Err(ms) => Decision::Reject(request.c, Code::RateLimited, Some(ms)),
             },
-            Client::Who(request) => match self.charge(user, MessageLimits::member_list) {
-                Ok(()) => Decision::Reply(Server::Who(self.core.lock().member_list(request.c))),
-                Err(ms) => Decision::Reject(request.c, Code::RateLimited, Some(ms)),
-            },
+            Client::Who(request) => self.decide_who(user, address, request),
             Client::App(event) if !permissions.chat => unauthorised(event.c),
             Client::App(Emit { c, k, d, ttl, to }) => {
                 let event = AppEvent { kind: k, data: d, ttl_s: ttl, to, ..AppEvent::default() };
@@ -266,6 +264,17 @@ impl ChatRoom {
             Ok(()) => Decision::Forward(cid, RoomAction::Send(content)),
             Err(ms) => Decision::Reject(cid, Code::RateLimited, Some(ms)),
         }
+    }
+
+    fn decide_who(&self, user: &User, address: IpAddr, Who { c, me }: Who) -> Decision {
+        let limit = if me { MessageLimits::request } else { MessageLimits::member_list };
+        if let Err(ms) = self.charge(user, limit) {
+            return Decision::Reject(c, Code::RateLimited, Some(ms));
+        }
+        let (now_unix_ms, core) = (self.shared.now_unix_ms(), self.core.lock());
+        let people =
+            if me { core.own_entry(c, user, address, now_unix_ms) } else { core.member_list(c) };
+        Decision::Reply(Server::Who(people))
     }
 
     fn decide_moderation(&self, user: &User, request: Moderate) -> Decision {

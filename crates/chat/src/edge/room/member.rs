@@ -420,16 +420,17 @@ impl Member {
         ctx: &mut ServeContext<'_>,
         forward: &mut dyn FnMut(Request),
     ) -> Option<CloseReason> {
-        let (cid, action) = match ctx.room.decide(&self.user, self.permissions, message) {
-            Decision::Forward(cid, action) => (cid, action),
-            Decision::Reject(cid, code, retry_ms) => {
-                return self.refuse(ctx, cid, code, retry_ms);
-            }
-            Decision::Reply(answer) => return self.answer(ctx, &answer),
-            Decision::RenewToken(cid, token) => return self.renew(ctx, cid, &token),
-            Decision::Handled => return None,
-            Decision::Misplaced => return self.unreadable(ctx, None, "hello was already sent"),
-        };
+        let (cid, action) =
+            match ctx.room.decide(&self.user, self.source.address, self.permissions, message) {
+                Decision::Forward(cid, action) => (cid, action),
+                Decision::Reject(cid, code, retry_ms) => {
+                    return self.refuse(ctx, cid, code, retry_ms);
+                }
+                Decision::Reply(answer) => return self.answer(ctx, &answer),
+                Decision::RenewToken(cid, token) => return self.renew(ctx, cid, &token),
+                Decision::Handled => return None,
+                Decision::Misplaced => return self.unreadable(ctx, None, "hello was already sent"),
+            };
         forward(Request { user: User::clone(&self.user), source: self.source, cid, action });
         None
     }
