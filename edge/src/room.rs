@@ -86,6 +86,11 @@ pub trait Source: Send + Sync + 'static {
         Box::pin(async { Err(OpenError::Unknown) })
     }
 
+    /// The title of a room, also while it has no stream.
+    fn stored_title<'a>(&'a self, _room: &'a RoomId) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async { None })
+    }
+
     /// The thumbnail of a room as JPEG, if its home has one.
     fn thumbnail<'a>(&'a self, _room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {
         Box::pin(async { None })

@@ -382,6 +382,10 @@ impl Source for Upstreams {
         Box::pin(self.inner.directory.report(room))
     }
 
+    fn stored_title<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<String>> {
+        Box::pin(self.inner.directory.stored_title(room))
+    }
+
     fn thumbnail<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bytes::Bytes>> {
         Box::pin(self.inner.directory.thumbnail(room))
     }

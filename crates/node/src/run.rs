@@ -268,7 +268,7 @@ pub(crate) async fn reload_on_signal(
             }
         };
         nodes.iter().for_each(|node| {
-            node.client().report_fault(api::doctor::RELOAD_FAULT, fault.as_deref())
+            node.client().report_fault(api::doctor::RELOAD_FAULT, fault.as_deref());
         });
     }
 }

@@ -31,7 +31,11 @@ pub(crate) async fn watch_page(app: &App, caller: &Caller<'_>, room: &RoomId) ->
             let base = app.config.settings.viewer_url().unwrap_or_else(here);
             tags.push(("og:image", format!("{base}/{room}/cover.jpg")));
         }
-        let title = live.and_then(|live| live.title).unwrap_or_else(|| room.to_string());
+        let title = match live {
+            Some(live) => live.title,
+            None => app.rooms.stored_title(room).await,
+        };
+        let title = title.unwrap_or_else(|| room.to_string());
         tags.push(("og:title", title.chars().take(MAX_TITLE_CHARS).collect()));
     } else {
         tags.push(("og:title", site.to_owned()));

@@ -155,6 +155,10 @@ impl Rooms {
         self.source.report(room).await
     }
 
+    pub(crate) async fn stored_title(&self, room: &RoomId) -> Option<String> {
+        self.source.stored_title(room).await
+    }
+
     pub(crate) async fn list(&self) -> Vec<RoomSummary> {
         self.source.list().await
     }

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use cluster::{Client, Grant};
 use futures_util::future::join_all;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
-use wire::control::MAX_PAGE;
+use wire::control::{MAX_PAGE, RecordKind};
 use wire::links::Links;
 use wire::node_api::{self, MAX_NODE_RESPONSE_BYTES, NodeRequest, NodeResponse};
 use wire::service::StreamKind;
@@ -37,6 +37,9 @@ const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time a home has for a thumbnail, which may wait for those of other rooms.
 const THUMBNAIL_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// Stored titles that are read at once. Anybody can ask for one, and it comes with the room's bans.
+const MAX_TITLE_READS: usize = 2;
+
 const UNAVAILABLE: OpenError = OpenError::Unavailable { retry_after: ANSWER_TIMEOUT };
 
 /// The list and how to make it.
@@ -45,6 +48,7 @@ pub(super) struct Directory {
     client: Client,
     links: Links,
     known: Mutex<Known>,
+    title_reads: Semaphore,
 }
 
 #[derive(Debug, Default)]
@@ -55,7 +59,12 @@ struct Known {
 
 impl Directory {
     pub(super) fn new(client: Client, links: Links) -> Self {
-        Self { client, links, known: Mutex::default() }
+        Self {
+            client,
+            links,
+            known: Mutex::default(),
+            title_reads: Semaphore::new(MAX_TITLE_READS),
+        }
     }
 
     /// The live rooms; none while the control plane has never answered.
@@ -80,6 +89,17 @@ impl Directory {
             Ok(NodeResponse::Thumbnail { jpeg }) => jpeg,
             _ => None,
         }
+    }
+
+    /// The title that the control plane has stored for a room, which need not have a home.
+    pub(super) async fn stored_title(&self, room: &RoomId) -> Option<String> {
+        let read = async {
+            let _permit = self.title_reads.acquire().await.ok()?;
+            self.client.records(room, RecordKind::CHAT, 0).await.ok()
+        };
+        let records = timeout(PLACEMENT_TIMEOUT, read).await.ok()??;
+        let mut state = chat::home::StoredState::of(&records, base::clock::unix_ms());
+        Some(state.keys.remove("title")?.value)
     }
 
     /// Asks a room's home for its report.

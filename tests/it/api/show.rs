@@ -37,6 +37,9 @@ async fn only_the_api_shows_the_title_and_cover_of_a_private_room() -> Result<()
     let tag = r#"property="og:title" content="Tea &quot;&lt;sale>&quot;""#;
     let page = text_with(edge, "/watch/live/demo", tag).await?;
     ensure!(page.contains(&format!("http://{edge}/live/demo/cover.jpg")), "{page}");
+    let later = json!({"action": "set", "key": "title", "value": "Tomorrow"});
+    http::post(admin, "/api/v1/rooms/live/later/moderation", &later).await?;
+    text_with(edge, "/watch/live/later", r#""og:title" content="Tomorrow""#).await?;
     let browser = [("upgrade-insecure-requests", "1")];
     let page = http::request(edge, "GET", "/watch/live/demo", &browser).await?.text();
     ensure!(!page.contains("og:"), "{page}");
@@ -44,6 +47,7 @@ async fn only_the_api_shows_the_title_and_cover_of_a_private_room() -> Result<()
     http::put(admin, "/api/v1/visibility", &json!({"room": "live/*", "public": false})).await?;
     let page = text_with(edge, "/watch/live/demo", r#""og:title" content="Tidewater""#).await?;
     ensure!(page == http::get(edge, "/watch/live/none").await?.text(), "{page}");
+    ensure!(page == http::get(edge, "/watch/live/later").await?.text(), "{page}");
     text_with(admin, "/api/v1/rooms", r#""title":"Tea \"<sale>\"""#).await?;
     let cover = eventually("the cover is served", async || {
         http::get(admin, &format!("{DEMO}/cover")).await.ok().filter(|it| it.status == 200)
