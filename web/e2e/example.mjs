@@ -27,9 +27,9 @@ try {
   await room.locator('#talk-text').press('Enter');
   await lines.getByText(hostile).waitFor();
   await room.getByRole('button', { name: 'Emotes and gifts' }).click();
-  await room.getByRole('button', { name: 'rocket' }).click();
+  await room.locator('#talk-gifts').getByRole('button', { name: 'rocket' }).click();
   await room.getByText('that costs 5000, and you have 1000').waitFor();
-  await room.getByRole('button', { name: 'rose' }).click();
+  await room.locator('#talk-gifts').getByRole('button', { name: 'rose' }).click();
   await lines.getByText('Thank you for 1 × rose').waitFor();
   await page.getByText('990 coins').waitFor();
 
@@ -53,7 +53,8 @@ try {
   // The first response asks for a session, and the rocket was too expensive.
   const unexpected = complaints.requests.filter((text) => text !== `401 ${backEnd}/enter` && text !== `402 ${backEnd}/orders`);
   assert.deepEqual({ unexpected, outside, notice: await page.locator('#notice').textContent() }, { unexpected: [], outside: [], notice: '' });
-  assert.deepEqual(complaints.console.filter((text) => !/status of 40[12]/.test(text)), []);
+  // Chromium remarks on the `autofocus` of closed dialogs in a frame.
+  assert.deepEqual(complaints.console.filter((text) => !/status of 40[12]|Blocked autofocusing/.test(text)), []);
 } finally {
   await close();
 }

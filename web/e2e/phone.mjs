@@ -7,7 +7,7 @@ import { describeVideos, keepControls, openBrowser } from './browser.mjs';
 
 const { page, complaints, close } = await openBrowser({ phone: true });
 const [list, box] = [page.locator('#talk-list'), page.locator('#talk-text')];
-/** @param {string} name */
+/** @param {string | RegExp} name */
 const press = (name) => page.getByRole('button', { name, exact: true }).click();
 /** @param {string} x @param {object} u */
 const say = (x, u = { id: 'u1', n: 'viewer', lv: 7, p: { badges: ['VIP'] } }) => api('POST', '/messages', { t: 'chat', c: x, u, x });
@@ -42,7 +42,7 @@ async function usePortraitStream() {
   await box.fill('How much?');
   await press('Send');
   await list.getByText('How much?').waitFor();
-  await press('Like');
+  await press(/^Like/);
   await page.locator('#talk-likes', { hasText: '1' }).waitFor();
   await press('Emotes and gifts');
   await press('🌹 rose');

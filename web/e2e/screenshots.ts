@@ -34,6 +34,8 @@ async function watch(page: Page, room: string): Promise<void> {
   await page.locator('.show-card').waitFor();
   await page.locator('#talk-list').getByText('Questions go in the chat.').waitFor();
   await keepControls(page);
+  // Until the danmaku has crossed half of the video.
+  await page.waitForTimeout(3_500);
 }
 
 const { push } = (await (await fetch(`${edge}/`, { headers: { accept: 'application/json' } })).json()) as { push: string };

@@ -84,6 +84,12 @@ async function roomSettings(page: Page, admin: string): Promise<void> {
   await page.getByRole('row', { name: MARKUP }).waitFor();
   await perform(page, 'Remove…');
   await see(page, 'The room has no keys.');
+  await perform(page, 'Forbid pushes…', { Reason: MARKUP });
+  await open(page, 'Moderation');
+  await page.getByRole('row', { name: MARKUP }).waitFor();
+  await perform(page, 'Allow pushes…');
+  await see(page, 'Pushes are allowed to all rooms.');
+  await page.goBack();
   await tab(page, 'Live');
   await see(page, 'No messages yet.');
   await inspect(page, 'empty-room');

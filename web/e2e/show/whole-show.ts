@@ -14,7 +14,10 @@ export async function runShow(operator: Page, admin: string, token: string, chec
   try {
     const [host, viewer] = [await operator.context().newPage(), await operator.context().newPage()];
     await signIn(operator, admin, token);
-    const studio = await createRoom(operator);
+    const [studio, shared] = await createRoom(operator);
+    await viewer.goto(shared);
+    await viewer.locator('#talk-text:enabled').waitFor();
+    await viewer.goto('about:blank');
     await goLive(host, studio);
     await viewer.goto(await invite(operator));
     await plays(viewer);
@@ -42,12 +45,12 @@ async function openCheckout(url: string, admin: string, token: string) {
   return server;
 }
 
-/** Returns the studio's URL. */
-async function createRoom(page: Page): Promise<string> {
+/** Returns the URLs of the studio and of the watch page. */
+async function createRoom(page: Page): Promise<[string, string]> {
   await perform(page, 'Create room…', { 'Room': 'tea', 'Title': 'Untitled', 'Host’s name': 'Mei' });
   assert.equal(await scan(page), await copied(page, 'Watch page'));
   await inspect(page, 'room-urls');
-  return copied(page, 'Studio');
+  return [await copied(page, 'Studio'), await copied(page, 'Watch page')];
 }
 
 /** Reads the QR code from the screen's pixels. */
@@ -67,6 +70,7 @@ async function goLive(host: Page, studio: string): Promise<void> {
   await host.goto(studio);
   const form = host.getByRole('form', { name: 'Title and host' });
   await host.getByRole('heading', { name: 'Untitled' }).waitFor();
+  await see(host, 'The room is private');
   await form.getByLabel('Title').fill(TITLE);
   await form.getByRole('button', { name: 'Save' }).click();
   await see(form, 'Saved');
@@ -144,14 +148,18 @@ async function moderate(page: Page, viewer: Page): Promise<void> {
   const line = page.getByRole('listitem').filter({ hasText: `Hello ${MARKUP}` });
   await line.waitFor();
   await inspect(page, 'room');
+  await perform(page, line.getByRole('button', { name: 'Mute…' }));
+  await viewer.getByRole('button', { name: 'Emotes and gifts' }).click();
+  await see(viewer, 'You are muted.');
+  assert.equal(await viewer.locator('#talk-gifts button').count(), 0);
   await perform(page, line.getByRole('button', { name: 'Ban…' }));
   await viewer.locator('#talk-text:disabled').waitFor();
   await tab(page, 'Moderation');
   await see(page.getByRole('table'), 'Banned');
   await inspect(page, 'room-moderation');
-  await perform(page, 'Pardon…');
+  for (const state of ['Banned', 'Muted']) await perform(page, page.getByRole('row', { name: state }).getByRole('button', { name: 'Pardon…' }));
   await see(page, 'Nobody is banned or muted.');
-  await viewer.reload();
+  await viewer.locator('#talk-note').getByRole('button', { name: 'Try again' }).click();
   await say('Back again');
   await tab(page, 'Live');
   await see(page, 'Back again');
@@ -170,10 +178,11 @@ async function supervise(page: Page): Promise<void> {
 }
 
 async function end(page: Page, host: Page, viewer: Page): Promise<void> {
-  await perform(page, 'Forbid pushes…', { Reason: 'Time is up' });
-  await see(page, /Pushes are forbidden.*Time is up/);
+  await perform(page, 'End stream…');
+  await see(page, /Pushes are forbidden.*An operator has ended/);
   await viewer.locator('#stage:not([data-state=playing])').waitFor();
-  await see(host, 'Time is up');
+  await see(host, 'An operator has ended the stream.');
+  await host.getByRole('button', { name: 'Go live' }).waitFor();
   await host.close();
   await perform(page, 'Allow pushes…');
   await page.getByRole('button', { name: 'Forbid pushes…' }).waitFor();

@@ -47,7 +47,8 @@ export function App() {
   useEffect(() => {
     document.title = `${subject ?? t('Console')} · Tidewater`;
     // The link that led here is gone, and the focus with it.
-    if (document.activeElement === document.body) main.current?.focus();
+    if (document.activeElement === document.body) main.current?.focus({ preventScroll: true });
+    scrollTo(0, 0);
   }, [subject]);
   const isOpen = caller !== undefined && !isRefused;
   return (

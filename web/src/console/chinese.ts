@@ -147,7 +147,9 @@ export const CHINESE = {
   'URLs': '地址',
   'End stream…': '结束直播…',
   'End the stream of {room}': '结束 {room} 的直播',
-  'It ends at once for its viewers: {count}. The streamer may push again.': '{count} 位观众的直播会立即结束。主播可以再次推流。',
+  'It ends at once for its viewers: {count}.': '直播将立即对 {count} 位观众结束。',
+  'Forbid pushes for a minute, or the encoder reconnects by itself': '禁止推流一分钟，否则编码器会自动重连',
+  'An operator has ended the stream.': '运营者已结束直播。',
   'End the stream': '结束直播',
   'Move…': '迁移…',
   'Move {room}': '迁移 {room}',
@@ -205,6 +207,7 @@ export const CHINESE = {
 
   // A room's settings
   'Who may watch': '谁可以观看',
+  'The link to a private room lets viewers chat, vote and give': '私密直播间的链接允许观众聊天、投票和送礼',
   'anybody': '任何人',
   'only with a token': '仅限持有令牌者',
   'as the cluster’s default': '跟随集群默认值',

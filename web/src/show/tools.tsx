@@ -32,13 +32,15 @@ export interface Stage {
 interface Props {
   readonly stage: Stage;
   readonly keys: ReadonlyMap<string, string>;
+  /** False for somebody who may not manage the poll's counter. */
+  readonly hasPoll?: boolean;
   /** Of the poll, by option. */
   readonly votes: Readonly<Record<string, number>>;
 }
 
 type Read = (name: string) => string;
 
-export function ShowTools({ stage, keys, votes }: Props) {
+export function ShowTools({ stage, keys, hasPoll = true, votes }: Props) {
   const cards = cardsOf(keys);
   const [product, poll] = [PRODUCT, POLL].map((id) => cards.find((card) => card.id === id));
   const rename = async (read: Read): Promise<string> => {
@@ -53,7 +55,7 @@ export function ShowTools({ stage, keys, votes }: Props) {
         <button>{t('Save')}</button>
       </Form>
       <ProductForm stage={stage} shown={product} />
-      {poll === undefined ? <NewPoll stage={stage} /> : <RunningPoll stage={stage} poll={poll} votes={votes} />}
+      {hasPoll && (poll === undefined ? <NewPoll stage={stage} /> : <RunningPoll stage={stage} poll={poll} votes={votes} />)}
     </div>
   );
 }

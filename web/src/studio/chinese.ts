@@ -4,6 +4,7 @@ export const CHINESE: Readonly<Record<string, string>> = {
   'Preview': '预览',
   'Choose what to broadcast.': '请选择直播内容。',
   'Copy link for viewers': '复制观看链接',
+  'The room is private: its operator creates the links for viewers.': '这是私密直播间：观看链接由运营者创建。',
   'Camera': '摄像头',
   'Screen': '屏幕',
   'Show me too': '同时显示人像',

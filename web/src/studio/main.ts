@@ -7,7 +7,7 @@
 import './studio.css';
 import { chooseLanguage } from '../page/choose-language';
 import { copyText, thank } from '../page/copy';
-import { byId } from '../page/element';
+import { byId, make } from '../page/element';
 import { t } from '../page/language';
 import { setDocumentTitle, showSite } from '../page/site';
 import { claimsOf } from '../base/claims';
@@ -150,6 +150,10 @@ function describe(room: Room): void {
   const share = byId('share', HTMLButtonElement);
   const url = `${server}/${watchPath(room)}?protocol=webrtc`;
   share.addEventListener('click', () => void copyText(url).then((copied) => thank(share, copied ? 'Link copied' : url)));
+  // The studio's own token must not be shared, and the room may admit nobody without one.
+  fetch(`${server}/${roomLabel(room)}/cover.jpg`, { method: 'HEAD' }).then(({ status }) => {
+    if (status === 401) share.replaceWith(make('small', '', t('The room is private: its operator creates the links for viewers.')));
+  }, console.error);
 }
 
 let wakeLock: Promise<WakeLockSentinel | null> | undefined;

@@ -235,6 +235,11 @@ export class RoomClient<I extends Item = Item> {
     return this.send({ t: 'who', c: this.newId() });
   }
 
+  /** Asks whether this member is muted, in which case the room refuses its gifts too. */
+  whoAmI(): Promise<Answer> {
+    return this.send({ t: 'who', c: this.newId(), me: true });
+  }
+
   /** Reports the room to its moderators and operators, or the message with this id. */
   report(reason: string, { note, message }: { readonly note?: string | undefined; readonly message?: string | undefined } = {}): Promise<Answer> {
     return this.send({ t: 'report', c: this.newId(), reason, note, message });

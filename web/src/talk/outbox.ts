@@ -22,6 +22,8 @@ export interface Accepted<I extends Item = Item> {
   /** Of `who`: members, host and moderators first, and how many there are in all. */
   readonly users?: readonly User[];
   readonly online?: number;
+  /** Of `whoAmI`. */
+  readonly muted?: boolean;
   /** Of a new token: its end on the server's clock. */
   readonly until?: number;
   /** Of a moderator's `list`. */
@@ -124,7 +126,7 @@ export class Outbox {
 
 function answerOf(frame: Frame): Answer {
   if (frame.t === 'held') return { ok: false, code: 'held' };
-  if (frame.t === 'who') return { ok: true, id: '', fanout: '', users: frame['u'] ?? [], online: frame['on'] } as Answer;
+  if (frame.t === 'who') return { ok: true, id: '', fanout: '', users: frame['u'] ?? [], online: frame['on'], muted: frame['muted'] } as Answer;
   const { id = '', f: fanout = '', v: value, m: items, next, until, sanctions, code = 'unavailable', retry_ms: retryMs, why } = frame;
   return (frame.t === 'err' ? { ok: false, code, retryMs, why } : { ok: true, id, fanout, value, items, next, until, sanctions }) as Answer;
 }

@@ -153,6 +153,7 @@ test('a moderator lists sanctions and lifts one', async () => {
   const rows = (): string[] => [...document.querySelectorAll('#sanctions span')].map((row) => row.textContent);
   expect(element('talk-moderation').hidden).toBe(true);
   say({ ...server.welcome, may: ['chat', 'moderate'] });
+  await vi.waitFor(() => expect(element('talk-moderation').hidden).toBe(false));
   element<HTMLDialogElement>('moderation').showModal = () => undefined;
   element('talk-moderation').click();
   const all = [{ uid: '<b>u</b>', a: 'mute', by: 'mod' }, { uid: '<b>u</b>', a: 'ban', by: 'host' }];

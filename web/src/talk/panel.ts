@@ -18,7 +18,7 @@ import { MessageList } from './list';
 import { actsOn, refusalOf } from './moderation';
 import { outlookOf, reasonOf, waitOf, type Pause } from './pause';
 import { askForReport } from './report';
-import { SanctionDialog } from './sanctions';
+import type { SanctionDialog } from './sanctions';
 import { setting } from './settings';
 import { RoomClient, followNetwork, type Act, type Answer, type Events, type Item, type Mode, type Welcome } from './web-page';
 
@@ -26,6 +26,8 @@ import { RoomClient, followNetwork, type Act, type Answer, type Events, type Ite
 const MAX_LENGTH = 200;
 /** A connection that is back so soon is not worth a word. */
 const BLINK_MS = 1_000;
+/** The close code for a ban or a kick. */
+const REMOVED = 4005;
 /** Hearts in the air at once. */
 const MAX_HEARTS = 20;
 /** Gifts on offer, unless the room's key `gifts` lists others. */
@@ -123,9 +125,12 @@ class Panel {
   private readonly older = byId('talk-older', HTMLButtonElement);
   private readonly pin = byId('talk-pin', HTMLElement);
   private readonly danmaku = new Danmaku(byId('danmaku', HTMLElement));
-  private readonly sanctions = new SanctionDialog((act) => this.client.moderate(act));
+  /** Only moderators load its code. */
+  private sanctions: Promise<SanctionDialog | undefined> | undefined;
+  private mode: Mode = {};
   private may: readonly string[] = [];
   private gifts = '';
+  private isMuted = false;
   /** Where history goes on after a page that had no message before this one. */
   private skipped: { readonly oldest: Item; readonly next: string | undefined } | null = null;
   private liked = 0;
@@ -148,6 +153,7 @@ class Panel {
     name.addEventListener('change', () => client.rename(name.value));
     byId('talk-settings', HTMLButtonElement).addEventListener('click', () => byId('settings', HTMLDialogElement).showModal());
     byId('talk-report', HTMLButtonElement).addEventListener('click', () => this.report());
+    byId('talk-more', HTMLButtonElement).addEventListener('click', () => void this.checkMute());
     this.older.addEventListener('click', () => void this.readOlder());
     this.heart.addEventListener('click', () => {
       client.like();
@@ -158,10 +164,14 @@ class Panel {
   welcomed({ uid, state, lim, may = [] }: Welcome): void {
     this.may = may;
     this.list.viewer.id = uid;
-    this.sanctions.opener.hidden = !may.includes('moderate');
+    const moderates = may.includes('moderate');
+    if (moderates) this.sanctions ??= import('./sanctions').then(({ SanctionDialog }) => new SanctionDialog((act) => this.client.moderate(act)), () => (this.sanctions = undefined));
+    void this.sanctions?.then((dialog) => dialog && (dialog.opener.hidden = !moderates));
+    this.updateSanctions(state?.chat ?? []);
+    this.updateSanctions();
+    this.offerGifts();
     // The header has space for two buttons.
-    byId('talk-report', HTMLButtonElement).hidden = may.includes('moderate');
-    for (const { u } of state?.chat ?? []) if (u !== undefined) this.sanctions.remember(u);
+    byId('talk-report', HTMLButtonElement).hidden = moderates;
     // Users have the names of their tokens.
     byId('name-row', HTMLElement).hidden = !uid.startsWith('~');
     if (state !== undefined) {
@@ -182,14 +192,28 @@ class Panel {
   showKeys(keys: ReadonlyMap<string, string>): void {
     this.pin.hidden = !keys.has('pin');
     this.pin.replaceChildren(...withLinks(keys.get('pin') ?? ''), ...this.moderation({ Unpin: [{ a: 'pin', v: '' }] }));
-    this.sanctions.showMode(JSON.parse(keys.get('mode') ?? '{}') as Mode);
-    this.gifts = this.may.includes('gift') ? (keys.get('gifts') ?? GIFTS) : '';
+    this.mode = JSON.parse(keys.get('mode') ?? '{}') as Mode;
+    this.updateSanctions();
+    this.gifts = keys.get('gifts') ?? GIFTS;
     this.offerGifts();
     this.shop.show(keys);
   }
 
+  private updateSanctions(items?: readonly Item[]): void {
+    void this.sanctions?.then((dialog) => (items ? dialog?.remember(items) : dialog?.showMode(this.mode)));
+  }
+
+  private async checkMute(): Promise<void> {
+    const answer = await this.client.whoAmI();
+    if (!answer.ok || this.isMuted === (answer.muted ?? false)) return;
+    this.isMuted = !this.isMuted;
+    this.note.textContent = this.isMuted ? t('You are muted.') : '';
+    this.offerGifts();
+  }
+
+  /** A viewer must not pay for a gift that the room would refuse. */
   private offerGifts(): void {
-    this.composer.offer(this.shop.hasGifts ? this.gifts : '', (gift) => this.shop.give(gift));
+    this.composer.offer(this.shop.hasGifts && this.may.includes('gift') && !this.isMuted ? this.gifts : '', (gift) => this.shop.give(gift));
   }
 
   /** Says why there is no chat, and for how long. What is written meanwhile is sent when it is back. */
@@ -199,10 +223,14 @@ class Panel {
     if (pause.until === null) {
       this.box.disabled = this.heart.disabled = true;
       this.box.placeholder = t('The chat is closed');
+      this.may = [];
+      this.offerGifts();
     }
     this.pauseTimer = setTimeout(() => {
       const left = unannounced('');
-      this.note.replaceChildren(`${t(reasonOf(pause))} `, left);
+      // A kick is over at once, and a ban may be lifted.
+      const again = pause.code === REMOVED ? makeButton('quiet small', t('Try again'), () => this.client.start()) : '';
+      this.note.replaceChildren(`${t(reasonOf(pause))} `, left, again);
       const countDown = (): void => {
         left.textContent = t(outlookOf(pause, Date.now()));
         if (pause.until !== null) this.pauseTimer = setTimeout(countDown, 1000);
@@ -224,10 +252,10 @@ class Panel {
     for (const item of items) {
       if (item.t === 'del') this.remove(({ id, message = id }) => item.ids?.includes(message) ?? false);
       if (item.t === 'clear') this.remove(({ u }) => u?.id === item.uid);
-      if (item.u !== undefined) this.sanctions.remember(item.u);
       this.list.append(item);
       if (item.t === 'chat') this.fly(item);
     }
+    this.updateSanctions(items);
     if (leftOut > 0) this.note.replaceChildren(unannounced(t(`${leftOut} more than fit`)));
     this.list.follow();
   }

@@ -1,7 +1,7 @@
 /** The dialog in which moderators set slow mode, and list and lift bans and mutes. */
 import { byId, make, makeButton } from '../page/element';
 import { t } from '../page/language';
-import type { Act, ListedSanction, Mode, User } from './frames';
+import type { Act, Item, ListedSanction, Mode } from './frames';
 import { refusalOf } from './moderation';
 import type { Answer } from './outbox';
 
@@ -33,10 +33,11 @@ export class SanctionDialog {
     });
   }
 
-  remember({ id, n }: User): void {
-    if (n === undefined || this.opener.hidden) return;
-    this.names.set(id, n);
-    if (this.names.size > MAX_NAMES) this.names.delete(this.names.keys().next().value ?? '');
+  remember(items: readonly Item[]): void {
+    for (const { u } of items) {
+      if (u?.n !== undefined) this.names.set(u.id, u.n);
+      if (this.names.size > MAX_NAMES) this.names.delete(this.names.keys().next().value ?? '');
+    }
   }
 
   showMode(mode: Mode): void {

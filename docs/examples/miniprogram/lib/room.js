@@ -386,7 +386,8 @@ function answerOf(frame) {
 		id: "",
 		fanout: "",
 		users: (_frame$u = frame["u"]) !== null && _frame$u !== void 0 ? _frame$u : [],
-		online: frame["on"]
+		online: frame["on"],
+		muted: frame["muted"]
 	};
 	const { id = "", f: fanout = "", v: value, m: items, next, until, sanctions, code = "unavailable", retry_ms: retryMs, why } = frame;
 	return frame.t === "err" ? {
@@ -705,6 +706,14 @@ var RoomClient = class {
 		return this.send({
 			t: "who",
 			c: this.newId()
+		});
+	}
+	/** Asks whether this member is muted, in which case the room refuses its gifts too. */
+	whoAmI() {
+		return this.send({
+			t: "who",
+			c: this.newId(),
+			me: true
 		});
 	}
 	/** Reports the room to its moderators and operators, or the message with this id. */

@@ -26,7 +26,7 @@ export function Live({ room, active }: { room: string; active: Room | null }) {
         </div>
         <Chat room={room} />
       </div>
-      {can('POST /rooms/{room}/moderation', 'PUT /rooms/{room}/counters/{id}') && <Tools room={room} />}
+      {can('POST /rooms/{room}/moderation') && <Tools room={room} />}
       {active && active.state !== 'idle' && <div class="halves"><Health active={active} /><Audience room={room} /></div>}
     </>
   );
@@ -68,7 +68,7 @@ function stageOf(room: string): Stage {
 function Tools({ room }: { room: string }) {
   const state = useApi('GET /rooms/{room}/state', { room });
   const votes = useApi('GET /rooms/{room}/counters', { room }).data?.counters.find(({ name }) => name === POLL)?.options ?? {};
-  return <Loaded query={state}>{({ keys }) => <ShowTools stage={stageOf(room)} keys={new Map(keys.map(({ key, value }) => [key, value]))} votes={votes} />}</Loaded>;
+  return <Loaded query={state}>{({ keys }) => <ShowTools stage={stageOf(room)} hasPoll={can('PUT /rooms/{room}/counters/{id}')} keys={new Map(keys.map(({ key, value }) => [key, value]))} votes={votes} />}</Loaded>;
 }
 
 function Health({ active }: { active: Room }) {

@@ -17,6 +17,9 @@ import { Live } from './live';
 import { Settings } from './settings';
 import { Urls } from './urls';
 
+/** Long enough for the studio and OBS to be refused, and to tell the streamer. */
+const HOLD_S = 60;
+
 interface Props {
   readonly route: Route;
   readonly room: string;
@@ -67,10 +70,11 @@ function KnownRoom({ route, room }: Omit<Props, 'active'>) {
 function endStream({ room, viewers }: Room): Question {
   return {
     title: t('End the stream of {room}', { room }),
-    text: t('It ends at once for its viewers: {count}. The streamer may push again.', { count: count(viewers) }),
+    text: t('It ends at once for its viewers: {count}.', { count: count(viewers) }),
     yes: t('End the stream'),
     isHarmful: true,
-    act: () => call('POST /rooms/{room}/push/stop', { room }),
+    fields: [{ name: 'hold', label: t('Forbid pushes for a minute, or the encoder reconnects by itself'), type: 'checkbox', value: 'on' }],
+    act: (read) => (read('hold') === '' ? call('POST /rooms/{room}/push/stop', { room }) : call('POST /rooms/{room}/push/forbid', { room, body: { seconds: HOLD_S, reason: t('An operator has ended the stream.') } })),
   };
 }
 

@@ -20,13 +20,14 @@ interface Made {
 const made = new Map<string, Made>();
 
 const hostField = (): Field => ({ name: 'host', label: t('Host’s name') });
+const chatField = (): Field => ({ name: 'chat', label: t('The link to a private room lets viewers chat, vote and give'), type: 'checkbox', value: 'on' });
 const lifetime = (): Field => term(t('URLs are valid for'), [4 * HOUR_S, DAY_S, 7 * DAY_S, 30 * DAY_S], { value: DAY_S });
 
 async function makeUrls(room: string, read: (name: string) => string): Promise<void> {
   const ttl = Number(read('seconds'));
   const [host, viewer] = await Promise.all([
     call('PUT /rooms/{room}', { room, body: { user: `host:${room}`, name: read('host') || t('Host'), role: 'host', ttl_s: ttl, push_ttl_s: ttl } }),
-    call('PUT /rooms/{room}', { room, body: { ttl_s: ttl } }),
+    call('PUT /rooms/{room}', { room, body: { ttl_s: ttl, caps: read('chat') === '' ? null : ['watch', 'chat', 'gift'] } }),
   ]);
   made.set(room, { host, viewer, isPrivate: read('visibility') === 'private' || (viewer.play?.hls.includes('?') ?? true) });
 }
@@ -38,7 +39,7 @@ export function createRoom(): Question {
     title: t('Create a room'),
     text: t('You get URLs for its host and its viewers. It appears among the rooms when somebody uses one.'),
     yes: t('Create the room'),
-    fields: [roomField(), ...(hasKeys ? [{ name: 'title', label: t('Title') }] : []), hostField(), visibility, lifetime()],
+    fields: [roomField(), ...(hasKeys ? [{ name: 'title', label: t('Title') }] : []), hostField(), visibility, chatField(), lifetime()],
     act: async (read) => {
       const room = roomOf(read('room'));
       if (await isInUse(room)) throw new Error(t('{room} exists already. Open it to create new URLs.', { room }));
@@ -64,7 +65,7 @@ export function Urls({ room }: { room: string }) {
     title: t('Create URLs for {room}', { room }),
     text: t('Earlier URLs stay valid until they expire. To end them, revoke the room’s tokens under Access.'),
     yes: t('Create the URLs'),
-    fields: [hostField(), lifetime()],
+    fields: [hostField(), chatField(), lifetime()],
     act: (read) => makeUrls(room, read),
   });
   const button = <Ask label={t('Create URLs…')} needs="PUT /rooms/{room}" question={question} isMain={urls === undefined} />;
