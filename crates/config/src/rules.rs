@@ -284,10 +284,12 @@ impl Rules<'_> {
     }
 
     fn urls(&mut self) {
-        let Config { cluster, hooks, http, .. } = self.config;
-        for (key, url) in
-            [("hooks.url", &hooks.url), ("cluster.kubernetes.api", &cluster.kubernetes_api)]
-        {
+        let Config { cluster, hooks, http, pages, .. } = self.config;
+        for (key, url) in [
+            ("hooks.url", &hooks.url),
+            ("cluster.kubernetes.api", &cluster.kubernetes_api),
+            ("pages.checkout", &pages.checkout),
+        ] {
             if let Some(Err(error)) = url.as_ref().map(|url| url.uri()) {
                 self.report(key, format!("cannot be used: {error}"));
             }

@@ -209,7 +209,7 @@ fn invalid_urls_are_reported_by_key_without_their_text() {
         |key, url| Sources { set: set(&[&s3[..], &[(key, url)]].concat()), ..Sources::default() };
     let url_keys =
         Vec::from_iter(keys().filter(|key| (key.accepts)() == "URL").map(|key| key.name));
-    assert_eq!(url_keys.len(), 10, "{url_keys:?}");
+    assert_eq!(url_keys.len(), 11, "{url_keys:?}");
     for key in url_keys {
         let mut invalid = vec![
             "http://h:80800/t0ken",
