@@ -22,12 +22,21 @@ impl RoomHost for ChatHost {
     }
 
     fn adopt<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, ()> {
-        Box::pin(async move { drop(self.0.adopt(room, None).await) })
+        Box::pin(async move {
+            tokio::select! {
+                _ = self.0.adopt(room, None) => {}
+                _ = self.0.opening(room) => {}
+            }
+        })
     }
 
     fn open<'a>(&'a self, room: &'a RoomId, may_open: bool) -> BoxFuture<'a, Placement> {
         Box::pin(async move {
-            match self.0.open(room, may_open).await {
+            let place = tokio::select! {
+                place = self.0.open(room, may_open) => place,
+                opening = self.0.opening(room) => return Placement::Here(opening),
+            };
+            match place {
                 Ok(Some(Place::Here(room))) => Placement::Here(room),
                 Ok(Some(Place::There(grant))) => Placement::Elsewhere(grant.home),
                 Ok(None) => Placement::NotOpen,
@@ -62,12 +71,12 @@ impl HomeRoom for Room {
         Box::pin(self.hold(held))
     }
 
-    fn stream_state(&self) -> StreamState {
-        match self.facts().state {
+    fn stream_state(&self) -> Option<StreamState> {
+        Some(match self.facts().state {
             State::Live => StreamState::Live,
             State::Grace => StreamState::Gap,
             State::Idle => StreamState::Ended,
-        }
+        })
     }
 
     fn stream_changes(&self) -> BoxStream<'static, ()> {

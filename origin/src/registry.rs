@@ -9,18 +9,21 @@
 mod admission;
 mod claim;
 mod handoff;
+mod opening;
 pub(crate) mod pulled;
 mod stranded;
 pub(crate) mod stream_end;
 pub(crate) mod takeover;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use cluster::{Client, Grant, RoomWatch};
 use dashmap::DashMap;
 use media::manifest::{CAPTIONS_SINCE, OLDEST_RENDER_VERSION, RENDER_VERSION};
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, debug, info, warn};
 use wire::links::Links;
@@ -28,12 +31,16 @@ use wire::trace::{Operation, Span};
 use wire::{Epoch, NodeId, RoomId};
 
 use self::handoff::Handoff;
+use self::opening::Opening;
 pub(crate) use self::takeover::DonorOffer;
 use self::takeover::{Distance, Donors, RecoveredStream};
 use crate::ingest;
-use crate::room::{Authority, Config, Metrics, Room};
+use crate::room::{Authority, Config, Metrics, Room, Tenure};
 use crate::tasks::RoomTasks;
 use base::Refusal;
+
+/// Interval at which members that wait for a room look whether its chat may start.
+const OPENING_POLL: Duration = Duration::from_millis(50);
 
 /// Requests about a room.
 #[derive(Debug)]
@@ -62,8 +69,8 @@ struct Slot {
     /// The newest epoch under which the room was open here. It is not opened under it again, because
     /// what was made of its names is gone.
     spent: Mutex<Epoch>,
-    /// This node is the home, and recovers the stream of an earlier one.
-    is_recovering: AtomicBool,
+    /// Present while this node, as the home, recovers the stream of an earlier one.
+    opening: Mutex<Option<Arc<Opening>>>,
     /// Donors that have something of an earlier home and have arrived here.
     donors: Donors,
 }
@@ -172,7 +179,7 @@ impl Registry {
                 return Ok(room);
             }
             // A recovery waits for subscribers that arrive meanwhile.
-            let is_recovering = |slot: &Arc<Slot>| slot.is_recovering.load(Ordering::Acquire);
+            let is_recovering = |slot: &Arc<Slot>| slot.opening.lock().is_some();
             if !self.slots.get(room).is_some_and(|slot| is_recovering(&slot)) {
                 self.own_grant(room, is_told).await?;
             }
@@ -204,6 +211,22 @@ impl Registry {
             Err(Some(grant)) if grant.home != self.node => Ok(Some(Place::There(grant))),
             Err(_) if may_open => self.activate(room, Some(&self.node)).await.map(Some),
             Err(_) => Ok(None),
+        }
+    }
+
+    /// Resolves when the room's chat may start although its stream is still being recovered, which may be never.
+    /// It must not while an earlier home still serves the room, and orders its messages.
+    pub(crate) async fn opening(&self, room: &RoomId) -> Arc<Opening> {
+        loop {
+            let found = self.slots.get(room).and_then(|slot| {
+                let opening = slot.opening.lock().clone()?;
+                let is_due = opening.offers_due <= Instant::now() && !slot.donors.has_live_home();
+                is_due.then_some(opening)
+            });
+            match found {
+                Some(opening) => return opening,
+                None => sleep(OPENING_POLL).await,
+            }
         }
     }
 
@@ -319,33 +342,40 @@ impl Registry {
             span.finish(Some(refusal.reason.label()));
             return Err(refusal);
         }
-        let recovered = if is_first {
-            RecoveredStream::default()
-        } else {
-            slot.is_recovering.store(true, Ordering::Release);
+        Ok(Place::Here(self.start(slot, grant, span).await))
+    }
+
+    /// Opens the room under `grant`, with the stream of an earlier home if it had one.
+    async fn start(self: &Arc<Self>, slot: &Arc<Slot>, grant: Grant, mut span: Span) -> Arc<Room> {
+        let tenure = Tenure::new(grant);
+        let Grant { room, epoch, generation, msn_base, .. } = &tenure.grant;
+        let mut recovered = RecoveredStream::default();
+        if epoch.0 != *generation {
+            let opening = Opening::new(Arc::clone(&tenure), self.distance.offers_due());
+            *slot.opening.lock() = Some(Arc::new(opening));
             span.set_operation(Operation::Failover);
-            let recovered = self.recover(room, slot).await;
+            recovered = self.recover(room, slot).await;
             span.attribute("tidewater.donor", recovered.donor().map_or("", NodeId::as_str));
-            recovered
-        };
-        slot.is_recovering.store(false, Ordering::Release);
+        }
         let past = recovered.past.as_ref();
-        info!(
-            %room, epoch = %grant.epoch, msn_base = grant.msn_base, inherits = past.is_some(),
-            "room opened at this home"
-        );
-        *slot.spent.lock() = grant.epoch;
+        info!(%room, %epoch, msn_base, inherits = past.is_some(), "room opened at this home");
+        *slot.spent.lock() = *epoch;
         let authority = Arc::clone(&self.authority);
         let mut config = self.config.clone();
         config.segmenter = crate::segmenter_settings(&self.tasks.settings.borrow().hls);
         config.segmenter.render_version = self.render_version();
-        let opened = Room::start(grant, past, &config, &self.metrics, authority);
+        let opened = Room::start(tenure, past, &config, &self.metrics, authority);
         *slot.room.lock() = Some(Arc::clone(&opened));
+        let opening = slot.opening.lock().take();
+        slot.donors.forget_live_home();
         span.finish(None);
         tokio::spawn(recovered.fetch_bytes(Arc::clone(&opened)));
         tokio::spawn(Arc::clone(&self.tasks).serve(Arc::clone(&opened)));
         tokio::spawn(Arc::clone(self).watch_over(Arc::clone(slot), Arc::clone(&opened)));
-        Ok(Place::Here(opened))
+        if let Some(opening) = opening {
+            opening.complete(&opened).await;
+        }
+        opened
     }
 
     /// The stream of an earlier home, unless that is known to have ended.

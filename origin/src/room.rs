@@ -163,13 +163,12 @@ impl Facts {
 /// Handle to a room's home; the task behind it ends by itself when the room closes.
 #[derive(Debug)]
 pub(crate) struct Room {
-    grant: Grant,
+    tenure: Arc<Tenure>,
     feed: Feed,
     renditions: Arc<RenditionFeeds>,
     opus: Arc<OpusSource>,
     commands: mpsc::Sender<Command>,
     facts: watch::Receiver<Facts>,
-    closed: CancellationToken,
     moves: watch::Sender<Option<Move>>,
     audience_tracker: Arc<AudienceTracker>,
     subscribers: AtomicU64,
@@ -179,11 +178,25 @@ pub(crate) struct Room {
     authority: Arc<Authority>,
     /// The pauses of this process after which the leader has confirmed the epoch.
     confirmed: Arc<AtomicU64>,
-    /// State of its interaction that is kept while the room has no members.
-    chat_state: Mutex<Option<RetainedState>>,
     statuses: Statuses,
     demand: Demand,
     title: Title,
+}
+
+/// What a room has under one grant, even before its stream is recovered.
+#[derive(Debug)]
+pub(crate) struct Tenure {
+    pub(crate) grant: Grant,
+    /// Cancelled once the room is closed.
+    pub(crate) closed: CancellationToken,
+    /// Chat state that is kept while the room has no members.
+    pub(crate) chat_state: Mutex<Option<RetainedState>>,
+}
+
+impl Tenure {
+    pub(crate) fn new(grant: Grant) -> Arc<Self> {
+        Arc::new(Self { grant, closed: CancellationToken::new(), chat_state: Mutex::default() })
+    }
 }
 
 enum Command {
@@ -200,9 +213,9 @@ enum Command {
 type Answer = oneshot::Sender<Result<Option<u64>, Refusal>>;
 
 impl Room {
-    /// Opens the room under `grant`, on the past an earlier home left, and starts its task.
+    /// Opens the room under `tenure`, on the past an earlier home left, and starts its task.
     pub(crate) fn start(
-        grant: Grant,
+        tenure: Arc<Tenure>,
         past: Option<&Past>,
         config: &Config,
         metrics: &Arc<Metrics>,
@@ -210,14 +223,15 @@ impl Room {
     ) -> Arc<Self> {
         let (commands, inbox) = mpsc::channel(COMMANDS);
         let (facts_sender, facts) = watch::channel(Facts::default());
+        let grant = &tenure.grant;
         let span = info_span!("room", room = %grant.room, epoch = %grant.epoch);
-        let core = Core::new(&grant, past, config, Arc::clone(metrics));
+        let core = Core::new(grant, past, config, Arc::clone(metrics));
         let (ledger, region) = (config.ledger.clone(), config.region.clone());
         let audience_tracker = Arc::<AudienceTracker>::default();
         let lifecycle_events = LifecycleEvents::new(
             ledger,
             config.hooks.clone(),
-            &grant,
+            grant,
             Arc::clone(&audience_tracker),
             region,
         );
@@ -226,10 +240,9 @@ impl Room {
             feed: core.feed().clone(),
             renditions: Arc::clone(core.rendition_feeds()),
             opus: Arc::clone(core.opus()),
-            grant,
+            tenure,
             commands,
             facts,
-            closed: CancellationToken::new(),
             moves: watch::Sender::new(None),
             audience_tracker: Arc::clone(&audience_tracker),
             subscribers: AtomicU64::new(0),
@@ -237,7 +250,6 @@ impl Room {
             metrics: Arc::clone(metrics),
             authority,
             confirmed,
-            chat_state: Mutex::default(),
             statuses: Statuses::default(),
             demand: Demand::default(),
             title: Title::default(),
@@ -249,17 +261,17 @@ impl Room {
 
     /// The room.
     pub(crate) fn id(&self) -> &RoomId {
-        &self.grant.room
+        &self.tenure.grant.room
     }
 
     /// The epoch this home serves under.
     pub(crate) fn epoch(&self) -> Epoch {
-        self.grant.epoch
+        self.tenure.grant.epoch
     }
 
     /// Names the broadcast at all its homes.
     pub(crate) fn generation(&self) -> u64 {
-        self.grant.generation
+        self.tenure.grant.generation
     }
 
     /// The feed for its subscribers.
@@ -298,7 +310,7 @@ impl Room {
 
     /// Cancelled once the room is closed.
     pub(crate) fn closed(&self) -> &CancellationToken {
-        &self.closed
+        &self.tenure.closed
     }
 
     /// Viewers on all edges, as they last said.
@@ -318,19 +330,19 @@ impl Room {
 
     /// Whether the stream is over, so that a new push needs a new epoch.
     pub(crate) fn is_over(&self) -> bool {
-        self.closed.is_cancelled()
+        self.tenure.closed.is_cancelled()
             || self.feed.announced().status() == media::manifest::Status::Ended
     }
 
     /// Chat state that is kept while the room has no members.
     pub(crate) fn chat_state(&self) -> &Mutex<Option<RetainedState>> {
-        &self.chat_state
+        &self.tenure.chat_state
     }
 
     /// Waits until the room may serve: until the leader has confirmed its epoch after a pause of this
     /// process, or does not answer, or the room is closed.
     pub(crate) async fn serving(&self) {
-        while !self.authority.is_confirmed(&self.confirmed) && !self.closed.is_cancelled() {
+        while !self.authority.is_confirmed(&self.confirmed) && !self.tenure.closed.is_cancelled() {
             tokio::time::sleep(CONFIRM_POLL).await;
         }
     }
@@ -350,7 +362,7 @@ impl Room {
 
     /// Whether the room has a past at another home.
     pub(crate) fn has_moved(&self) -> bool {
-        self.grant.generation != self.grant.epoch.0
+        self.tenure.grant.generation != self.tenure.grant.epoch.0
     }
 
     /// The facts whenever they change; ends with the room.
@@ -394,14 +406,14 @@ impl Room {
 
     async fn give_up(&self, is_taking_over: bool) {
         if self.commands.send(Command::Fence { is_taking_over }).await.is_ok() {
-            self.closed.cancelled().await;
+            self.tenure.closed.cancelled().await;
         }
     }
 
     /// Closes the room without waiting for anything.
     pub(crate) async fn close(&self) {
         if self.commands.send(Command::Close).await.is_ok() {
-            self.closed.cancelled().await;
+            self.tenure.closed.cancelled().await;
         }
     }
 }
@@ -416,7 +428,7 @@ impl replication::Source for Room {
     }
 
     fn epoch(&self) -> Epoch {
-        self.grant.epoch
+        self.tenure.grant.epoch
     }
 
     fn subscribers(&self) -> &AtomicU64 {
@@ -437,7 +449,7 @@ impl replication::Source for Room {
     }
 
     fn closed(&self) -> &CancellationToken {
-        &self.closed
+        &self.tenure.closed
     }
 
     fn serving(&self) -> BoxFuture<'_, ()> {
@@ -457,7 +469,7 @@ impl replication::Source for Room {
     }
 
     fn admit(&self, region: &Region) -> Box<dyn Send> {
-        Box::new(self.authority.subscribers().add(&self.grant.room, region))
+        Box::new(self.authority.subscribers().add(&self.tenure.grant.room, region))
     }
 }
 

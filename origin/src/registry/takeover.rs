@@ -10,6 +10,7 @@ pub(crate) mod candidates;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -48,6 +49,9 @@ const SEGMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Most time that distance adds to the wait for the first donor: a push waits for its home for 5 s.
 const MAX_ALLOWANCE: Duration = Duration::from_secs(2);
+
+/// Time by which an earlier home that is alive has heard of the move, before two round trips for its offer.
+const OFFER_TIME: Duration = Duration::from_millis(200);
 
 /// Age at which a [`Distance`] is measured again.
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
@@ -104,14 +108,16 @@ pub(crate) struct Donors {
     candidates: Mutex<Candidates<Donor>>,
     /// The subscriber that has most of each rendition, and the earlier home, which has all.
     of_renditions: Mutex<HashMap<Option<Rendition>, DonorOffer>>,
+    /// Whether an earlier home has offered a room that it still serves.
+    has_live_home: AtomicBool,
     news: Notify,
     started: Instant,
 }
 
 impl Default for Donors {
     fn default() -> Self {
-        let (candidates, of_renditions) = Default::default();
-        Self { candidates, of_renditions, news: Notify::new(), started: Instant::now() }
+        let (candidates, of_renditions, has_live_home, news) = Default::default();
+        Self { candidates, of_renditions, has_live_home, news, started: Instant::now() }
     }
 }
 
@@ -126,10 +132,20 @@ impl Donors {
             }
         }
         let DonorOffer { peer, role, registered, resume, rendition: None } = offer else { return };
+        self.has_live_home.fetch_or(role == Role::LiveHome, Ordering::AcqRel);
         let candidate = Candidate { donor: Donor(peer), role, resume, came_ms: self.now_ms() };
         self.candidates.lock().add(candidate);
         self.news.notify_one();
         registered.notify_one();
+    }
+
+    pub(crate) fn has_live_home(&self) -> bool {
+        self.has_live_home.load(Ordering::Acquire)
+    }
+
+    /// Notes that the takeover is over.
+    pub(crate) fn forget_live_home(&self) {
+        self.has_live_home.store(false, Ordering::Release);
     }
 
     /// Notes that a push waits for the room.
@@ -179,6 +195,11 @@ pub(crate) struct Distance {
 impl Distance {
     pub(crate) fn new(endpoint: Endpoint) -> Self {
         Self { endpoint, measured: Mutex::default() }
+    }
+
+    /// The time by which an earlier home that is alive has offered a room that moves here now.
+    pub(crate) fn offers_due(&self) -> Instant {
+        Instant::now() + OFFER_TIME + Duration::from_millis(self.allowance_ms() / 2)
     }
 
     fn allowance_ms(&self) -> u64 {

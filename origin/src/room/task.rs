@@ -83,7 +83,7 @@ impl Task {
             pair: Pair::default(),
             waiting: Vec::new(),
             facts,
-            closed: room.closed.clone(),
+            closed: room.closed().clone(),
             started: Instant::now(),
             lifecycle_events,
             _counted: room.metrics.room(),

@@ -56,6 +56,30 @@ async fn messages_are_answered_and_stored_once_when_their_home_dies() -> Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
+async fn chat_does_not_wait_for_a_stream_that_nobody_has() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
+    let [o1, o2, _, e1] = &places;
+    let mut nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let join = async || Member::join(e1.at(8080), ROOM, "the secret of a member", None).await.ok();
+    let mut member = eventually("a member joins", join).await?;
+    settle_at(o2, ROOM).await?;
+    let mut other = Member::join(e1.at(8080), ROOM, "the secret of another", None).await?;
+    ensure!(other.say("c1", "before").await?["t"] == "ok");
+    nodes.remove(1).kill().await?;
+    let response = member.say("c2", "after").await?;
+    ensure!(response["t"] == "ok", "{response}");
+    ensure!(nodes.iter().any(|node| node.log().has(&["chat starts before the stream", ROOM])));
+
+    let pushing = keep_pushing(Publisher::connect(o1.at(1935), "live", "show").await?);
+    let change = member.item(|item| item["t"] == "stream").await?;
+    ensure!(change["s"] == "live", "{change}");
+    pushing.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn likes_move_with_a_room_that_has_no_members() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;

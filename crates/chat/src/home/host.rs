@@ -60,8 +60,8 @@ pub trait HomeRoom: Debug + Send + Sync + 'static {
     /// Keeps the room open without a publisher while it has members.
     fn hold(&self, held: bool) -> BoxFuture<'_, ()>;
 
-    /// The state of its stream.
-    fn stream_state(&self) -> StreamState;
+    /// The state of its stream; none while that of an earlier home is being recovered.
+    fn stream_state(&self) -> Option<StreamState>;
 
     /// An item whenever the stream may have changed its state; ends with the room.
     fn stream_changes(&self) -> BoxStream<'static, ()>;

@@ -105,7 +105,7 @@ pub(super) struct Task {
     next_post: u64,
     commits: JoinSet<Option<Answered>>,
     rules: watch::Receiver<Rules>,
-    stream: StreamState,
+    stream: Option<StreamState>,
     started: Instant,
     /// Since when no edge has been here.
     empty_since: Option<Instant>,
@@ -148,7 +148,7 @@ impl Task {
             next_post: 0,
             commits: JoinSet::new(),
             rules,
-            stream: StreamState::Ended,
+            stream: None,
             started,
             empty_since: Some(started),
             out: Vec::new(),
@@ -528,7 +528,8 @@ impl Task {
     /// Tells of the stream's life.
     fn follow_stream(&mut self) {
         let stream = self.room.stream_state();
-        if std::mem::replace(&mut self.stream, stream) != stream {
+        let is_changed = std::mem::replace(&mut self.stream, stream) != stream;
+        if let Some(stream) = stream.filter(|_| is_changed) {
             self.core.stream(now(self.started), stream, &mut self.out);
         }
     }

@@ -215,10 +215,14 @@ impl Core {
 
     /// Takes the new state of the stream.
     pub(crate) fn stream(&mut self, now: Now, state: StreamState, out: &mut Vec<Output>) {
-        self.state.live = state != StreamState::Ended;
-        // Edges that wait receive the state when they are admitted.
-        if self.recovery.is_none() {
-            self.place(now, None, Body::Stream(Stream { s: state.as_str().to_owned() }), out);
+        let was_live = std::mem::replace(&mut self.state.live, state != StreamState::Ended);
+        match &mut self.recovery {
+            // Edges that wait receive the state when they are admitted.
+            Some(recovery) => recovery.knows_stream = true,
+            None if !was_live && !self.state.live => {}
+            None => {
+                self.place(now, None, Body::Stream(Stream { s: state.as_str().to_owned() }), out);
+            }
         }
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Recovery {
     until_ms: u64,
     edges: BTreeMap<EdgeId, Found>,
     waiting: Vec<(EdgeId, MemberMessage, ClientInfo)>,
+    /// Whether the home has said what became of the stream. Until then, it is as edges heard last.
+    pub(super) knows_stream: bool,
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +43,8 @@ struct Found {
 
 impl Recovery {
     pub(super) fn new(now: Now) -> Self {
-        Self { until_ms: now.ms + RECOVERY_MS, edges: BTreeMap::new(), waiting: Vec::new() }
+        let (edges, waiting) = Default::default();
+        Self { until_ms: now.ms + RECOVERY_MS, edges, waiting, knows_stream: false }
     }
 
     pub(super) fn until_ms(&self) -> u64 {
@@ -100,7 +103,7 @@ impl Core {
     /// Takes over from what was found, lets all edges in, and says what waited.
     pub(super) fn finish_recovery(&mut self, now: Now, out: &mut Vec<Output>) {
         let Some(recovery) = self.recovery.take() else { return };
-        let Recovery { edges, waiting, .. } = recovery;
+        let Recovery { edges, waiting, knows_stream, .. } = recovery;
         let pasts = edges
             .values()
             .filter(|found| found.answered)
@@ -110,6 +113,7 @@ impl Core {
             self.lineage.clone_from(&past.lineage);
             self.unite(now, &edges, past.epoch);
             self.inherit(past.epoch, &past.state);
+            self.state.live |= past.state.live && !knows_stream;
             self.backlog.merge(found.backlog.iter().cloned().chain(self.ring.all()));
             self.inherited.add(self.backlog.all().chain(self.ring.iter()));
         }

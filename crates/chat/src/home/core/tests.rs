@@ -495,6 +495,32 @@ fn a_new_home_goes_on_where_the_edges_rings_end() {
 }
 
 #[test]
+fn stream_is_as_edges_heard_last_until_the_new_home_knows() {
+    use StreamState::{Ended, Gap};
+    // What edges heard, what the home knows before and after it admits them, and what members then see.
+    for (was_live, before, after, is_live, items) in [
+        (true, None, Ended, true, 1),
+        (true, None, Gap, true, 1),
+        (true, Some(Ended), Ended, false, 0),
+        (false, None, Ended, false, 0),
+    ] {
+        let (mut past, mut out) = (past_of(&core(Rules::default()), 0), Vec::new());
+        past.state.live = was_live;
+        let mut new = Core::new(at(0), room(), Epoch(9), true, Rules::default());
+        new.load(at(0), Vec::new(), &mut out);
+        new.enter(at(0), 1, enter(Some(past)), &mut out);
+        new.handle(at(20), 1, ToHome::History { items: Vec::new() }, &mut out);
+        if let Some(state) = before {
+            new.stream(at(30), state, &mut out);
+        }
+        new.poll(at(RECOVERY_MS), &mut out);
+        assert_eq!(new.room_state().live, is_live);
+        new.stream(at(2_000), after, &mut out);
+        assert_eq!(new.ring.head(), items, "{was_live} {before:?} {after:?}");
+    }
+}
+
+#[test]
 fn a_new_home_waits_for_the_ring_of_a_distant_edge() {
     let mut old = core(Rules::default());
     (0..10).for_each(|n| drop(send(&mut old, n, chat(n, &format!("u{n}"), "c", "x"))));
