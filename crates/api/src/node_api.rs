@@ -327,8 +327,10 @@ impl NodeApi {
                     let verdict = Verdict::invalid(Code::Unavailable, OLDER_HOME);
                     return Ok(NodeResponse::Posted { verdict });
                 }
-                V0_1.. => request.clone(),
-                _ => for_version_2(request.clone()).ok_or(Error::Unavailable(OLDER_HOME))?,
+                V0_3.. => request.clone(),
+                V0_1.. => without_caller(request.clone()),
+                _ => for_version_2(without_caller(request.clone()))
+                    .ok_or(Error::Unavailable(OLDER_HOME))?,
             };
             let response = tokio::select! {
                 response = self.request_within(&home, addr, request, ROOM_REQUEST_TIMEOUT) => response?,
@@ -443,6 +445,14 @@ async fn exchange(
 
 fn needs_sales_version(request: &NodeRequest) -> bool {
     matches!(request, NodeRequest::PostMessage { what, .. } if what.needs_sales_version())
+}
+
+/// The request for a home before 0.3.0.
+fn without_caller(mut request: NodeRequest) -> NodeRequest {
+    if let NodeRequest::Moderate { by, .. } = &mut request {
+        wire::node_api::UNNAMED_CALLER.clone_into(by);
+    }
+    request
 }
 
 /// A request about a room for a home of wire version 2; none if it has no such thing.

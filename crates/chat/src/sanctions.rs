@@ -141,7 +141,7 @@ pub(crate) fn is_active(penalty: &Penalty, now_unix_ms: u64) -> bool {
 /// The penalty of a sanction that the rank `by` imposes.
 pub(crate) fn penalty(sanction: &Sanction, by: Option<Rank>) -> Penalty {
     let kind = if sanction.ban { PenaltyKind::Ban } else { PenaltyKind::Mute };
-    Penalty { kind, until_unix_ms: sanction.until_unix_ms, by, user: None }
+    Penalty { kind, until_unix_ms: sanction.until_unix_ms, by, user: None, caller: None }
 }
 
 /// The strongest of these penalties, as older releases know it.

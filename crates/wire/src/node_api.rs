@@ -23,6 +23,9 @@ use crate::room::model::Mode;
 use crate::room::relay::{MessageContent, ModerationAction, Verdict};
 use crate::{Epoch, Extensible, LinkStats, NodeId, Region, RoomId};
 
+/// The caller of [`NodeRequest::Moderate`] whose name is not known.
+pub const UNNAMED_CALLER: &str = "api";
+
 /// Most rooms in one request: a page of the API.
 pub const MAX_ROOMS: usize = crate::control::MAX_PAGE as usize;
 /// Longest request: [`MAX_ROOMS`] of the longest names.
@@ -76,7 +79,7 @@ pub enum NodeRequest {
     Moderate {
         /// The room.
         room: RoomId,
-        /// The operator, for the records.
+        /// The name of the caller. Homes before 0.3.0 need [`UNNAMED_CALLER`], which they write into events.
         by: String,
         /// The action.
         act: ModerationAction,

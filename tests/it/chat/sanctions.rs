@@ -70,6 +70,7 @@ async fn ranks_and_sanctions_survive_a_failover() -> Result<()> {
     act(&mut moderator, json!({"a": "mute", "uid": "troll", "s": 600}), "ok").await?;
     post(o1.at(8081), "moderation", json!({"action": "set", "key": "card", "value": "tea"}), 204)
         .await?;
+    post(o1.at(8081), "moderation", json!({"action": "mute", "user": "spam"}), 204).await?;
     let lost = json!({"t": "mod", "c": "lost", "a": "ban", "uid": "u"});
     resend(&mut moderator, &lost, "ok").await?;
     act(&mut host, json!({"a": "pardon", "uid": "u"}), "ok").await?;
@@ -84,6 +85,11 @@ async fn ranks_and_sanctions_survive_a_failover() -> Result<()> {
     ] {
         act(&mut moderator, frame, "forbidden").await?;
     }
+    // The next home stores the target again, with what it has read.
+    act(&mut host, json!({"a": "ban", "uid": "spam"}), "ok").await?;
+    let listed = e1.json(&["room", "sanctions", ROOM, "spam"]).await?;
+    ensure!(column(&listed[0]["penalties"], "caller") == json!(["local", null]), "{listed}");
+    post(o1.at(8081), "moderation", json!({"action": "pardon", "user": "spam"}), 204).await?;
     let listed = act(&mut moderator, json!({"a": "list"}), "ok").await?["sanctions"]["all"].take();
     ensure!(column(&listed, "uid") == json!(["loud", "troll", "troll"]), "{listed}");
     ensure!(column(&listed, "by") == json!(["mod", "host", "mod"]), "{listed}");

@@ -108,7 +108,8 @@ async fn remove(
     match (record.kind, RecordStatus::of(record)) {
         // The home and its edges hold it as a ban, and would store it again.
         (RecordKind::CHAT, RecordStatus::Ban(target)) => {
-            let (by, act) = ("api".to_owned(), ModerationAction::Pardon(target));
+            let (by, act) =
+                (wire::node_api::UNNAMED_CALLER.to_owned(), ModerationAction::Pardon(target));
             ask_home(&state, &room, NodeRequest::Moderate { room: room.clone(), by, act }).await?;
         }
         _ => control(state.client.set_record(&room, record.kind, &id, None, 0)).await?,

@@ -99,6 +99,7 @@ fn sanction_view(target: &ModerationTarget, penalties: &[Penalty]) -> view::Sanc
         kind: penalty.kind.name().to_owned(),
         until_unix_ms: penalty.until_unix_ms.map(|until| until.min(format::MAX_EXACT)),
         by: penalty.by.map(|rank| rank.name().to_owned()),
+        caller: penalty.caller.clone(),
         with_user: penalty.user.clone(),
     });
     view::Sanction { user, address, penalties: penalties.collect() }

@@ -7,7 +7,7 @@ use std::{net::IpAddr, time::Duration};
 
 use auth::AdminScope::{Moderate, Read};
 use axum::{
-    Json,
+    Extension, Json,
     body::Bytes,
     extract::{Path, State},
 };
@@ -26,6 +26,7 @@ use wire::room::text::{self, BadText};
 use super::{ApiResult, Routes, json, router};
 use crate::{
     AdminState,
+    guard::Principal,
     problem::Problem,
     view::{format, schemas},
 };
@@ -191,6 +192,7 @@ struct Members {
     request_body = Moderation, responses((status = 204)))]
 async fn moderate(
     State(state): State<AdminState>,
+    Extension(caller): Extension<Principal>,
     Path((app, name)): Path<(String, String)>,
     headers: HeaderMap,
     body: Bytes,
@@ -205,7 +207,7 @@ async fn moderate(
     }
     let act = act(moderation)?;
     tracing::info!(%room, ?act, "moderation by the API");
-    let moderate = NodeRequest::Moderate { room: room.clone(), by: "api".to_owned(), act };
+    let moderate = NodeRequest::Moderate { room: room.clone(), by: caller.name, act };
     match ask_home(&state, &room, moderate).await? {
         NodeResponse::Moderated => Ok(StatusCode::NO_CONTENT),
         other => Err(unexpected(&other)),

@@ -42,6 +42,9 @@ pub struct Penalty {
     /// Who imposed it: `mod`, `host` or `api`; null if it was stored by an older release.
     #[schema(required)]
     pub by: Option<String>,
+    /// With `api`, the caller's name as in audit events; null if it was imposed through an older release.
+    #[schema(required)]
+    pub caller: Option<String>,
     /// For an address, the user who was sanctioned together with it.
     #[schema(required)]
     pub with_user: Option<String>,

@@ -293,7 +293,11 @@ impl Entry {
             }
             Head::Sanction(summary) if details.is_empty() => summary.into(),
             Head::Sanction(summary) => {
-                Self::Sanction { summary, penalties: postcard::from_bytes(details).ok()? }
+                let (mut penalties, rest) =
+                    postcard::take_from_bytes::<Vec<Penalty>>(details).ok()?;
+                let callers: Vec<Option<String>> = postcard::from_bytes(rest).unwrap_or_default();
+                penalties.iter_mut().zip(callers).for_each(|(it, caller)| it.caller = caller);
+                Self::Sanction { summary, penalties }
             }
             Head::LastRemoval(removal) => Self::LastRemoval(removal),
             Head::Staff(uid, member) => Self::Staff(uid, member),
@@ -310,7 +314,11 @@ impl Entry {
                 }
             }
             Self::Sanction { summary, penalties } => {
-                postcard::to_stdvec(&(Head::Sanction(summary), penalties))
+                let callers = Vec::from_iter(penalties.iter().map(|it| it.caller.clone()));
+                match callers.iter().any(Option::is_some) {
+                    true => postcard::to_stdvec(&(Head::Sanction(summary), penalties, callers)),
+                    false => postcard::to_stdvec(&(Head::Sanction(summary), penalties)),
+                }
             }
             Self::LastRemoval(removal) => postcard::to_stdvec(&Head::LastRemoval(removal)),
             Self::Staff(uid, member) => postcard::to_stdvec(&Head::Staff(uid, member)),
@@ -399,5 +407,18 @@ mod tests {
         }
         let staff = Entry::Staff("u".into(), StaffMember { rank: Rank::Host, until_unix_ms: 7 });
         assert_eq!(staff.encode(), [3, 1, b'u', 2, 7]);
+    }
+
+    #[test]
+    fn callers_follow_what_older_releases_read() {
+        let target = ModerationTarget::User("u".into());
+        let ban = Sanction { target, ban: true, until_unix_ms: None };
+        let unnamed = sanctions::penalty(&ban, Some(Rank::Backend));
+        let penalties = vec![Penalty { caller: Some("ops".into()), ..unnamed.clone() }];
+        let entry = Entry::Sanction { summary: ban.clone(), penalties };
+        let bytes = entry.encode();
+        assert_eq!(Entry::from_bytes(&bytes), Some(entry));
+        let released = postcard::from_bytes::<(Released, Vec<Penalty>)>(&bytes).unwrap();
+        assert_eq!(released, (Released::Sanction(ban), vec![unnamed]));
     }
 }

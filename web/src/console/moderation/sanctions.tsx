@@ -27,7 +27,7 @@ export function Sanctions({ route, room }: { route: Route; room: string }) {
               { name: t('User or address'), cell: ({ user, address, penalty }) => <><bdi>{user ?? address}</bdi><small>{user === null && penalty.with_user}</small></> },
               { name: t('State'), cell: ({ penalty }) => t(penalty.kind === 'ban' ? 'Banned' : 'Muted') },
               { name: t('Until'), cell: ({ penalty }) => (penalty.until_unix_ms === null ? t('until a pardon') : time(penalty.until_unix_ms)) },
-              { name: t('By'), cell: ({ penalty }) => word(penalty.by ?? '–') },
+              { name: t('By'), cell: ({ penalty }) => <>{word(penalty.by ?? '–')}<small><bdi>{penalty.caller}</bdi></small></> },
               { kind: 'actions', cell: (row) => <Pardon room={room} sanction={row} penalty={row.penalty} /> },
             ]} />
             <Pager route={route} next={next} />

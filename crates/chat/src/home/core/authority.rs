@@ -33,6 +33,8 @@ pub(super) struct Actor<'a> {
     pub(super) rank: Rank,
     /// Decides whose penalties, keys and events it may change.
     pub(super) overrules_as: Rank,
+    /// The name of the API's caller, if known.
+    pub(super) caller: Option<&'a str>,
 }
 
 impl Core {
@@ -40,7 +42,7 @@ impl Core {
     pub(super) fn actor<'a>(&self, user: &'a User) -> Actor<'a> {
         let rank = ranks::acting(user.r());
         let overrules_as = if self.rules.compat.get() == Release::V0_1 { Rank::Host } else { rank };
-        Actor { id: &user.id, rank, overrules_as }
+        Actor { id: &user.id, rank, overrules_as, caller: None }
     }
 
     /// Notes the role in a member's token.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use prost::Message as _;
 use wire::events::ClientInfo;
+use wire::node_api::UNNAMED_CALLER;
 use wire::room::model::{Clear, Del, Stream};
 use wire::room::relay::{
     FrameId, FromHome, ModerationAction, ModerationTarget, PenaltyKind, Rank, Receipt, Verdict,
@@ -102,18 +103,19 @@ impl Core {
         Ok(receipt)
     }
 
-    /// Performs an action of the back-end.
+    /// Performs an action of the API's `caller`.
     ///
     /// # Errors
     /// [`ModerationError`].
     pub(crate) fn moderate(
         &mut self,
         now: Now,
-        by: &str,
+        caller: &str,
         action: ModerationAction,
         out: &mut Vec<Output>,
     ) -> Result<(), ModerationError> {
-        let actor = Actor { id: by, rank: Rank::Backend, overrules_as: Rank::Backend };
+        let (rank, caller) = (Rank::Backend, Some(caller).filter(|name| *name != UNNAMED_CALLER));
+        let actor = Actor { id: rank.name(), rank, overrules_as: rank, caller };
         self.moderate_by(now, actor, action, out)
     }
 

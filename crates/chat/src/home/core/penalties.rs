@@ -51,7 +51,8 @@ impl Core {
             let user = uid.filter(|_| each != target).map(str::to_owned);
             self.remove_penalties(actor.overrules_as, each, |known| known.kind == kind);
             self.expiry.start(now, each, &penalty);
-            self.sanctions.restore(each, Penalty { user, ..penalty.clone() });
+            let caller = actor.caller.map(str::to_owned);
+            self.sanctions.restore(each, Penalty { user, caller, ..penalty.clone() });
             self.persistence.mark(Name::Sanction(each.clone()));
         }
         self.send_penalties(&targets, out);

@@ -37,6 +37,9 @@ pub struct Penalty {
     pub by: Option<Rank>,
     /// Of an address: the user that it was imposed with, whose pardon lifts it.
     pub user: Option<String>,
+    /// The name of the API's caller that imposed it. Stored by the home, and not sent to edges.
+    #[serde(skip)]
+    pub caller: Option<String>,
 }
 
 /// Identifies a moderation frame, so that its repetition has no effect.
@@ -93,7 +96,8 @@ mod tests {
     #[test]
     fn messages_have_these_bytes() {
         let (target, kind) = (ModerationTarget::User("u".into()), PenaltyKind::Ban);
-        let penalty = Penalty { kind, until_unix_ms: Some(3), by: Some(Rank::Host), user: None };
+        let (by, caller) = (Some(Rank::Host), Some("ops".to_owned()));
+        let penalty = Penalty { kind, until_unix_ms: Some(3), by, user: None, caller };
         let penalties = FromHome::Penalties(vec![(target.clone(), vec![penalty])]);
         assert_eq!(bytes(&penalties), [14, 1, 0, 1, b'u', 1, 1, 1, 3, 1, 2, 0]);
         let frame = FrameId { key: 4, digest: 5 };
