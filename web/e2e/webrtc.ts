@@ -96,6 +96,19 @@ async function withEncoder(name: string, options: string, check: () => Promise<u
   }
 }
 
+/** The fake devices cannot be unplugged, so their tracks get the event. */
+async function losesItsDevices(): Promise<void> {
+  const tracks = "document.querySelector('video').srcObject.getTracks()";
+  await studio.evaluate(`for (const track of ${tracks}) track.dispatchEvent(new Event('ended'))`);
+  await studio.locator('#pill', { hasText: 'No picture' }).waitFor();
+  await studio.getByText('The camera or screen has stopped.').waitFor();
+  await until(({ fps }) => fps !== null && fps < 2);
+  assert.deepEqual(await studio.evaluate(`${tracks}.map(({ kind, readyState }) => kind + ' ' + readyState)`), ['audio live']);
+  await studio.getByRole('button', { name: 'Camera' }).click();
+  await isLive();
+  await plays('webrtc');
+}
+
 try {
   relay.tcp = false;
   await watch('c');
@@ -103,6 +116,7 @@ try {
   assert.match((await plays('webrtc')).codecs ?? '', /H264.*opus|opus.*H264/);
   await chats();
   await renewsItsToken();
+  await losesItsDevices();
 
   // The publisher keeps its session when it changes its network.
   let offers = 0;

@@ -26,7 +26,11 @@ export class Capture {
   private readonly inputs: { [input in Input]?: MediaStreamTrack | undefined } = {};
   private readonly mixes: { video?: Mix | undefined; audio?: Mix | undefined } = {};
 
-  constructor(private readonly changed: () => void) {}
+  /** `microphoneEnded` is called when that is unplugged. */
+  constructor(
+    private readonly changed: () => void,
+    private readonly microphoneEnded: () => void,
+  ) {}
 
   /** What fills the picture. */
   get source(): 'camera' | 'screen' | null {
@@ -83,7 +87,10 @@ export class Capture {
       this.inputs[input]?.stop();
       this.inputs[input] = track;
       // The device was unplugged, or sharing was ended in the browser's own bar.
-      track?.addEventListener('ended', () => this.use({ [input]: undefined }));
+      track?.addEventListener('ended', () => {
+        this.use({ [input]: undefined });
+        if (input === 'microphone') this.microphoneEnded();
+      });
     }
     if ('screen' in tracks || 'camera' in tracks) this.join('video', 'screen', 'camera');
     if ('screenSound' in tracks || 'microphone' in tracks) this.join('audio', 'screenSound', 'microphone');

@@ -44,13 +44,14 @@ function open(room: Room): void {
   const query = new URLSearchParams(location.search);
   query.delete('lang');
   if (token !== null) query.set('token', token);
-  const capture = new Capture(() => {
+  const followCapture = (): void => {
     broadcast.followTracks().catch(() => undefined);
     // Not earlier: an element with an empty stream keeps the page loading.
     if (capture.source !== null) byId('video', HTMLVideoElement).srcObject ??= capture.stream;
     show(capture, broadcast);
     void listDevices(capture);
-  });
+  };
+  const capture = new Capture(followCapture, () => void attempt('Microphone', () => capture.useMicrophone()));
   const broadcast = new Broadcast(`${server}/whip/${roomLabel(room)}?${query}`, capture.stream, () => {
     const { status } = broadcast;
     problem.textContent = 'reason' in status ? t(sentenceOf(status.reason)) : '';
@@ -94,10 +95,12 @@ function chatToken({ app, name }: Room): string | null {
   return given ?? takeToken(owner);
 }
 
+/** Opens the device `what`, and shows why if that fails. */
+async function attempt(what: string, action: () => Promise<void>): Promise<void> {
+  await action().catch((error: unknown) => (problem.textContent = `${t(what)}: ${t(captureProblem(error))}`));
+}
+
 function connectControls(capture: Capture, broadcast: Broadcast): void {
-  const attempt = async (what: string, action: () => Promise<void>): Promise<void> => {
-    await action().catch((error: unknown) => (problem.textContent = `${t(what)}: ${t(captureProblem(error))}`));
-  };
   const use = async (what: string, action: () => Promise<void>): Promise<void> => {
     problem.textContent = '';
     await attempt(what, action);
@@ -123,9 +126,14 @@ function show(capture: Capture, { status, isOn }: Broadcast): void {
   go.textContent = t(isOn ? 'End stream' : 'Go live');
   go.disabled = !isOn && source === null;
   go.classList.toggle('quiet', isOn);
-  pill.dataset['state'] = status.name;
-  pill.textContent = t(status.name === 'stopped' && isRoomLive ? 'An encoder is live' : LABELS[status.name]);
-  byId('hint', HTMLElement).hidden = source !== null;
+  const lacksPicture = status.name === 'live' && source === null;
+  pill.dataset['state'] = lacksPicture ? 'failed' : status.name;
+  pill.textContent = t(lacksPicture ? 'No picture' : status.name === 'stopped' && isRoomLive ? 'An encoder is live' : LABELS[status.name]);
+  const hint = byId('hint', HTMLElement);
+  hint.hidden = source !== null;
+  hint.textContent = t(isOn ? 'The camera or screen has stopped. Choose one to continue.' : 'Choose what to broadcast.');
+  // The server would suspect the connection.
+  byId('warnings', HTMLElement).hidden = lacksPicture;
   byId('inset', HTMLElement).hidden = source !== 'screen';
   const pressed = { camera: source === 'camera', screen: source === 'screen', inset: capture.has('camera'), mute: isMuted };
   for (const [id, isPressed] of Object.entries(pressed)) {
