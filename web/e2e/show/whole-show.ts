@@ -155,7 +155,8 @@ async function moderate(page: Page, viewer: Page): Promise<void> {
   await perform(page, line.getByRole('button', { name: 'Ban…' }));
   await viewer.locator('#talk-text:disabled').waitFor();
   await tab(page, 'Moderation');
-  await see(page.getByRole('table'), 'Banned');
+  await see(page.getByRole('row', { name: 'Banned' }), 'admin');
+  await viewer.locator('.talk-line.gift').waitFor({ state: 'attached' });
   await inspect(page, 'room-moderation');
   for (const state of ['Banned', 'Muted']) await perform(page, page.getByRole('row', { name: state }).getByRole('button', { name: 'Pardon…' }));
   await see(page, 'Nobody is banned or muted.');

@@ -251,7 +251,7 @@ class Panel {
   add(items: readonly Item[], leftOut: number): void {
     for (const item of items) {
       if (item.t === 'del') this.remove(({ id, message = id }) => item.ids?.includes(message) ?? false);
-      if (item.t === 'clear') this.remove(({ u }) => u?.id === item.uid);
+      if (item.t === 'clear') this.remove(({ t, u }) => u?.id === item.uid && (item.erased === true || t !== 'gift'));
       this.list.append(item);
       if (item.t === 'chat') this.fly(item);
     }

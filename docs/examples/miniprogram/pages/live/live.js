@@ -121,7 +121,7 @@ Component({
           lines = others.concat({ ...line, combo, text: `gives ${item.n} × ${item.g}` });
         }
         if (item.t === 'del') lines = lines.filter((line) => !item.ids.includes(line.id));
-        if (item.t === 'clear') lines = lines.filter((line) => line.uid !== item.uid);
+        if (item.t === 'clear') lines = lines.filter((line) => line.uid !== item.uid || (line.combo && !item.erased));
       }
       lines = lines.slice(-MAX_LINES);
       this.setData({ lines, last: lines.length > 0 ? `line-${lines[lines.length - 1].id}` : '' });
