@@ -37,6 +37,8 @@ async function shows(channel: number, hasCamera: boolean): Promise<void> {
 }
 
 async function hearsTheTab(): Promise<void> {
+  // The first packet of audio may follow the first frame.
+  await until(() => viewer.evaluate("document.querySelector('video').srcObject.getAudioTracks().length > 0"));
   const analyser = await viewer.evaluateHandle(() => {
     const context = new AudioContext({ sampleRate: 48_000 });
     const node = new AnalyserNode(context, { fftSize: 2_048 });

@@ -15,6 +15,8 @@ import { Reception } from './webrtc-reception';
 const POLL_MS = 250;
 /** Time for ICE and DTLS. Where UDP is blocked, TCP connects within it. */
 const CONNECT_LIMIT_MS = 4_000;
+/** The same once a TURN server has responded: over TLS, the whole way takes ten round trips. */
+const RELAYED_CONNECT_LIMIT_MS = 8_000;
 /** Time for which video may arrive without a decoded frame. */
 const DECODE_LIMIT_MS = 5_000;
 /** Longer than a failover, during which the session stays open. */
@@ -123,8 +125,9 @@ export class WebRtcEngine implements Engine {
 
   private check(source: Source, ageMs: number, nowMs: number): void {
     const { session, reception } = source;
-    const { connectionState } = session.peer;
-    if ((connectionState === 'new' || connectionState === 'connecting') && ageMs > CONNECT_LIMIT_MS) {
+    const { connectionState, localDescription } = session.peer;
+    const connectLimitMs = localDescription?.sdp.includes(' typ relay') ? RELAYED_CONNECT_LIMIT_MS : CONNECT_LIMIT_MS;
+    if ((connectionState === 'new' || connectionState === 'connecting') && ageMs > connectLimitMs) {
       this.fail(source, { kind: 'unsupported', detail: "the server's WebRTC port cannot be reached" });
     } else if (reception.undecodedMs(nowMs) > DECODE_LIMIT_MS) {
       this.fail(source, { kind: 'unsupported', detail: 'video arrives, but no frame can be decoded' });
@@ -142,7 +145,10 @@ export class WebRtcEngine implements Engine {
   /** An element waits for the first frame of every video track, so it gets only the tracks that have media. */
   private showTracks(): void {
     const { current, stream } = this;
-    const tracks = current?.session.peer.getReceivers().map(({ track }) => track).filter(({ kind }) => current.reception.has(kind)) ?? [];
+    const has = (kind: string): boolean => current?.reception.has(kind) ?? false;
+    // Browsers cache statistics, so those may lack audio that began just after the video.
+    const hasMedia = ({ kind, muted }: MediaStreamTrack): boolean => has(kind) || (kind === 'audio' && !muted && has('video'));
+    const tracks = current?.session.peer.getReceivers().map(({ track }) => track).filter(hasMedia) ?? [];
     for (const track of tracks) stream.addTrack(track);
     for (const track of stream.getTracks()) if (!tracks.includes(track)) stream.removeTrack(track);
     // Chromium never starts a stream that was empty and then got only audio.
