@@ -54,10 +54,11 @@ impl Results {
         for record in &self.0 {
             writeln!(records, "{}", serde_json::to_string(record)?)?;
         }
+        let sound = Self(self.0.iter().filter(|record| !record.is_doubtful).cloned().collect());
         let all = format!(
             include_str!("../../pages/all.md"),
             stem = stem,
-            tables = self.tables().trim_end()
+            tables = sound.tables().trim_end()
         );
         Ok([
             (page.with_extension("jsonl"), records),

@@ -26,14 +26,14 @@ fn pages<const N: usize>(records: [Record; N]) -> (String, String) {
 }
 
 #[test]
-fn doubtful_runs_stay_out_of_the_headline() {
+fn doubtful_runs_stay_off_the_pages() {
     let (headline, all) = pages([
         record("h2-playlist", "a", &[sound(1.0), doubtful(7.77), sound(9.0), sound(1.1)]),
         record("h2-part", "a", &[doubtful(7.77)]),
     ]);
     assert!(headline.contains("| 1.1 | 1, 9, 1.1; 1 discarded | ≥ 1.2 | **no** |"), "{headline}");
     assert!(headline.contains("1.1, target missed") && headline.contains("*no sound run*"));
-    assert!(!headline.contains("7.77") && all.contains("| 7.77 (doubtful) |"));
+    assert!(!headline.contains("7.77") && !all.contains("7.77") && all.contains("1, 9, 1.1"));
 }
 
 #[test]
