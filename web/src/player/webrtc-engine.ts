@@ -131,7 +131,7 @@ export class WebRtcEngine implements Engine {
       this.fail(source, { kind: 'unsupported', detail: "the server's WebRTC port cannot be reached" });
     } else if (reception.undecodedMs(nowMs) > DECODE_LIMIT_MS) {
       this.fail(source, { kind: 'unsupported', detail: 'video arrives, but no frame can be decoded' });
-    } else if (reception.isSoundOnly && reception.isRelayedOverTcp) {
+    } else if (reception.losesVideo && reception.isRelayedOverTcp) {
       this.fail(source, { kind: 'unsupported', detail: 'the TURN server does not carry the video' });
     } else if (Math.min(ageMs, nowMs - reception.lastPacketMs) > SILENCE_LIMIT_MS) {
       this.fail(source, null);

@@ -8,6 +8,11 @@ const FROZEN_MS = 500;
 const STOPPED_MS = 3_000;
 /** That counts as a stall for so long, and then as sound alone. */
 const STOPPED_STALL_MS = 750;
+/** Frozen time from which video counts as lost again and again, and the share of playing time that is taken off it. */
+const DAMAGE_LIMIT_MS = 2_500;
+const DAMAGE_DECAY = 0.05;
+/** A freeze that ends so soon after a lost packet is blamed on it. No single one counts for more. */
+const REPAIR_MS = 2_000;
 
 /** What is read of other entries than those of tracks. */
 interface Details {
@@ -37,6 +42,10 @@ export class Reception {
   /** The first video after the last frame. */
   private awaitedMs: number | null = null;
   private contactBytes = 0;
+  /** Recent time for which the picture stood because of lost packets. */
+  private damageMs = 0;
+  private lastLossMs = -Infinity;
+  private readMs = 0;
 
   get bitrateBps(): number | null {
     const bytes = this.bytes.perSecond();
@@ -46,6 +55,11 @@ export class Reception {
   /** Whether there is a picture, or audio and no video. */
   get isPlayable(): boolean {
     return this.has('video') ? this.hasFrame : this.has('audio');
+  }
+
+  /** Whether the video does not get through: it has been stopped, or keeps freezing. */
+  get losesVideo(): boolean {
+    return this.isSoundOnly || this.damageMs >= DAMAGE_LIMIT_MS;
   }
 
   has(kind: string): boolean {
@@ -77,6 +91,7 @@ export class Reception {
     const pairId = [...entries.values()].find(({ type }) => type === 'transport')?.selectedCandidatePairId ?? '';
     this.isRelayedOverTcp = (entries.get(entries.get(pairId)?.localCandidateId ?? '')?.relayProtocol ?? 'udp') !== 'udp';
     if (this.hasFrame) this.judge(nowMs);
+    this.readMs = nowMs;
     this.bytes.read(nowMs, tracks.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0));
     this.codecs = tracks.flatMap(({ codecId = '' }) => entries.get(codecId)?.mimeType?.split('/')[1] ?? []).join(', ') || null;
   }
@@ -85,6 +100,10 @@ export class Reception {
     this.firstVideoMs ??= nowMs;
     if (track.packetsReceived !== before?.packetsReceived) this.awaitedMs ??= nowMs;
     if (track.framesDecoded !== before?.framesDecoded) [this.lastFrameMs, this.awaitedMs] = [nowMs, null];
+    if (track.nackCount !== before?.nackCount && before !== undefined) this.lastLossMs = nowMs;
+    const frozenMs = 1_000 * ((track.totalFreezesDuration ?? 0) - (before?.totalFreezesDuration ?? 0));
+    const addedMs = nowMs - this.lastLossMs < REPAIR_MS ? Math.min(frozenMs, REPAIR_MS) : 0;
+    this.damageMs = Math.max(0, this.damageMs - DAMAGE_DECAY * (nowMs - this.readMs)) + addedMs;
   }
 
   private judge(nowMs: number): void {

@@ -34,6 +34,20 @@ test('video that the edge stops is one stall, and then sound', () => {
   expect(watch((ms) => (ms === 0 ? ALL : ms < 4_000 ? 'audio' : 'video audio'), 5_000), 'also during a probe').toBe('............FFFsssss');
 });
 
+test.each([
+  { everyS: 2, frozenS: 0.4, isLossy: true, losesVideo: true },
+  { everyS: 60, frozenS: 5, isLossy: true, losesVideo: false },
+  { everyS: 2, frozenS: 1.8, isLossy: false, losesVideo: false },
+])('freezes of $frozenS s every $everyS s, with loss: $isLossy', ({ everyS, frozenS, isLossy, losesVideo }) => {
+  const reception = new Reception();
+  for (let second = 1; second <= 180; second += 1) {
+    const freezes = Math.floor(second / everyS);
+    const video = { id: 'v', type: 'inbound-rtp', kind: 'video', packetsReceived: second, framesDecoded: second };
+    reception.read(new Map([['v', { ...video, nackCount: isLossy ? freezes : 0, totalFreezesDuration: freezes * frozenS }]]), second * 1_000);
+  }
+  expect(reception.losesVideo).toBe(losesVideo);
+});
+
 test.each([[undefined, false], ['udp', false], ['tcp', true], ['tls', true]])('a relay over %s is told from others', (relayProtocol, expected) => {
   const entries = [
     { id: 't', type: 'transport', selectedCandidatePairId: 'p' },
