@@ -137,5 +137,6 @@ async fn whole_show_runs_in_the_browser() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium"]
 async fn console_manages_access_and_survives_failures() -> Result<()> {
-    in_browser("console", &["--set=record.store=off", "--set=admin.require_token=true"]).await
+    let settings = ["record.store=off", "admin.require_token=true", "forward.allow_private=true"];
+    in_browser("console", &settings.map(|setting| ["--set", setting]).concat()).await
 }

@@ -27,6 +27,8 @@ export async function manage(page: Page, admin: string, token: string): Promise<
   await revocations(page);
   await settings(page);
   await roomSettings(page, admin);
+  await streamSettings(page);
+  await manyRooms(page, admin, token);
   await failures(page);
   await readOnly(page, admin);
   await page.getByRole('button', { name: '中文' }).click();
@@ -93,6 +95,48 @@ async function roomSettings(page: Page, admin: string): Promise<void> {
   await tab(page, 'Live');
   await see(page, 'No messages yet.');
   await inspect(page, 'empty-room');
+}
+
+/** The room has no stream and no viewer, so the server connects to neither URL. */
+async function streamSettings(page: Page): Promise<void> {
+  await tab(page, 'Settings');
+  const [transcoding, source] = [page.getByRole('group', { name: 'Transcoding' }), page.getByRole('group', { name: 'Pull source' })];
+  await perform(page, transcoding.getByRole('button'), { Transcoding: 'off' });
+  await see(transcoding, /^off$/);
+  await perform(page, 'Add target…', { 'Name': 'partner', 'Server': 'rtmp://127.0.0.1:9/app', 'Stream key': 'hidden-key' });
+  const target = page.getByRole('row', { name: /partner.*127\.0\.0\.1:9/ });
+  await target.waitFor();
+  await perform(page, source.getByRole('button'), { URL: 'rtmp://127.0.0.1:9/app/hidden-name' });
+  await see(source, 'while it has viewers');
+  assert.doesNotMatch(await page.getByRole('main').innerText(), /hidden-/);
+  await perform(page, source.getByRole('button', { name: 'Remove…' }));
+  await see(source, 'none');
+  await perform(page, target.getByRole('button'));
+  await see(page, 'The room is not restreamed.');
+  // The keyboard continues from where the row was.
+  await page.keyboard.press('Tab');
+  assert.equal(await page.evaluate(() => document.activeElement?.textContent), 'Set a key…');
+}
+
+async function manyRooms(page: Page, admin: string, token: string): Promise<void> {
+  const request = { headers: { authorization: `Bearer ${token}` }, data: { open: true }, failOnStatusCode: true };
+  for (let number = 100; number < 205; number += 1) await page.request.put(`${admin}/api/v1/rooms/shop/r${number}`, request);
+  const shows = async (first: string, rooms: number): Promise<void> => {
+    await page.locator(`.wall li:first-child:nth-last-child(${rooms})`, { hasText: first }).waitFor();
+  };
+  const search = async (text: string): Promise<void> => {
+    await page.getByRole('searchbox').fill(text);
+    await page.keyboard.press('Enter');
+  };
+  await page.goto(`${admin}/console#rooms?sort=name`);
+  await search('shop/');
+  await shows('shop/r100', 100);
+  await page.getByRole('link', { name: 'Next page' }).click();
+  await shows('shop/r200', 5);
+  await search('shop/r15');
+  await shows('shop/r150', 10);
+  await search('shop/x');
+  await see(page, 'No active room has such a name.');
 }
 
 async function failures(page: Page): Promise<void> {

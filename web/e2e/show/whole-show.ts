@@ -24,6 +24,7 @@ export async function runShow(operator: Page, admin: string, token: string, chec
     await sell(host, viewer, checkout);
     await poll(host, viewer);
     await moderate(operator, viewer);
+    await showsPoster(viewer);
     await supervise(operator);
     await end(operator, host, viewer);
     await review(operator, viewer);
@@ -166,6 +167,18 @@ async function moderate(page: Page, viewer: Page): Promise<void> {
   await see(page, 'Back again');
 }
 
+/** A start that takes long has the room's cover, also in a private room. */
+async function showsPoster(viewer: Page): Promise<void> {
+  const url = new URL(viewer.url());
+  url.searchParams.set('protocol', 'hls');
+  await viewer.route(/\.m3u8/, () => undefined);
+  await viewer.goto(url.href);
+  await viewer.locator('#still').waitFor();
+  await viewer.unrouteAll({ behavior: 'ignoreErrors' });
+  await viewer.goBack();
+  await plays(viewer);
+}
+
 /** The console shows what viewers see, and takes over the host's tools. */
 async function supervise(page: Page): Promise<void> {
   await page.getByRole('button', { name: 'Watch here' }).click();
@@ -175,6 +188,9 @@ async function supervise(page: Page): Promise<void> {
   await frame.locator('.show-card[data-kind=product]').waitFor({ state: 'detached' });
   await tab(page, 'Settings');
   await see(page, 'card.host.poll');
+  const recording = page.getByRole('group', { name: 'Recording' });
+  await perform(page, recording.getByRole('button'), { 'Days to keep': '45' });
+  await see(recording, /^on; kept for 45/);
   await inspect(page, 'room-settings');
 }
 
