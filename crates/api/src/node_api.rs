@@ -6,6 +6,7 @@
 mod checkup;
 mod erasure;
 pub mod links;
+mod older_home;
 pub mod probe;
 mod recording_hook;
 mod survey;
@@ -322,16 +323,12 @@ impl NodeApi {
             if matches!(&request, NodeRequest::Moderate { act, .. } if !act.is_known_to(version)) {
                 return Err(Error::Unavailable(OLDER_HOME));
             }
-            let request = match version {
-                ..V0_2 if needs_sales_version(&request) => {
-                    let verdict = Verdict::invalid(Code::Unavailable, OLDER_HOME);
-                    return Ok(NodeResponse::Posted { verdict });
-                }
-                V0_3.. => request.clone(),
-                V0_1.. => without_caller(request.clone()),
-                _ => for_version_2(without_caller(request.clone()))
-                    .ok_or(Error::Unavailable(OLDER_HOME))?,
-            };
+            if version < V0_2 && older_home::needs_sales_version(&request) {
+                let verdict = Verdict::invalid(Code::Unavailable, OLDER_HOME);
+                return Ok(NodeResponse::Posted { verdict });
+            }
+            let request = older_home::for_version(request.clone(), version)
+                .ok_or(Error::Unavailable(OLDER_HOME))?;
             let response = tokio::select! {
                 response = self.request_within(&home, addr, request, ROOM_REQUEST_TIMEOUT) => response?,
                 () = client.goes_down(&home) => return Err(Error::Unavailable("the room's home has failed; try again")),
@@ -441,28 +438,6 @@ async fn exchange(
     sender.write_message(request).await?;
     sender.finish();
     receiver.read_response(MAX_NODE_RESPONSE_BYTES, limit).await
-}
-
-fn needs_sales_version(request: &NodeRequest) -> bool {
-    matches!(request, NodeRequest::PostMessage { what, .. } if what.needs_sales_version())
-}
-
-/// The request for a home before 0.3.0.
-fn without_caller(mut request: NodeRequest) -> NodeRequest {
-    if let NodeRequest::Moderate { by, .. } = &mut request {
-        wire::node_api::UNNAMED_CALLER.clone_into(by);
-    }
-    request
-}
-
-/// A request about a room for a home of wire version 2; none if it has no such thing.
-fn for_version_2(request: NodeRequest) -> Option<NodeRequest> {
-    Some(match request {
-        NodeRequest::PostMessage { room, cid, user, what } => {
-            NodeRequest::PostMessage { room, cid, user, what: what.for_version_2()? }
-        }
-        other => other,
-    })
 }
 
 /// An origin that may become the home of a room that has none.
