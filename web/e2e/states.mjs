@@ -236,6 +236,7 @@ const quietScenarios = {
     assert.equal((await stats(page)).muted, true);
     const button = page.locator('#sound');
     await shoot(page, 'tap-for-sound');
+    await page.evaluate(() => addEventListener('volumechange', (event) => event.stopPropagation(), true));
     await button.click();
     await until(page, () => !window.tidewater.stats().muted);
     assert.ok(!(await button.isVisible()));

@@ -61,7 +61,11 @@ export class Controls {
       [this.fullscreen, 'toggle-fullscreen'],
     ];
     for (const [button, command] of buttons) button.addEventListener('click', () => run(command));
-    this.sound.addEventListener('click', () => player.setMuted(false));
+    this.sound.addEventListener('click', () => {
+      player.setMuted(false);
+      // A busy browser delays `volumechange`.
+      this.refresh();
+    });
     this.volume.addEventListener('input', () => player.setVolume(Number(this.volume.value)));
     const pip = byId('pip', HTMLButtonElement);
     pip.hidden = !stage.canPictureInPicture;
