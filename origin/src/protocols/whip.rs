@@ -10,6 +10,7 @@ mod order;
 mod simulcast;
 mod sync;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,7 +82,8 @@ impl Whip {
         info!(%room, "push accepted");
         connection.restart_timeout();
         let keeps_layers = self.settings.borrow().webrtc.adapt;
-        let session = Session { entrance: Arc::clone(&self.entrance), connection, keeps_layers };
+        let entrance = Arc::clone(&self.entrance);
+        let session = Session { entrance, connection, is_connected: false, keeps_layers };
         self.tasks.spawn(session.run(opened, self.shutdown.clone()).instrument(Span::current()));
         Ok(response)
     }
@@ -161,6 +163,7 @@ fn ending(end: &rtc::End) -> Ending {
 struct Session {
     entrance: Arc<Entrance>,
     connection: Box<Connection>,
+    is_connected: bool,
     /// Whether the smaller layers of simulcast become renditions, in place of a transcoder's.
     keeps_layers: bool,
 }
@@ -193,16 +196,36 @@ impl Session {
 
     async fn enter(&mut self, opened: Opened) -> Result<Publication, Ending> {
         if matches!(opened, Opened::Deferred(_)) {
-            while !matches!(
-                self.connection.next().await.map_err(|end| ending(&end))?,
-                Event::Connected
-            ) {}
+            self.connect().await?;
         }
         opened.publication().await.map_err(|refusal| (End::Kicked, Some(refusal)))
     }
 
+    async fn connect(&mut self) -> Result<(), Ending> {
+        while !self.is_connected {
+            let event = self.connection.next().await.map_err(|end| ending(&end))?;
+            self.is_connected = matches!(event, Event::Connected);
+        }
+        Ok(())
+    }
+
+    /// A node's first push waits for a test of its ffmpeg, which takes seconds on a busy machine. Clients allow less
+    /// for the handshake.
+    async fn prepare_audio(&mut self, publication: &mut Publication) -> Result<(), Ending> {
+        let mut prepared = pin!(publication.convert_webrtc_audio());
+        tokio::select! {
+            biased;
+            () = &mut prepared => return Ok(()),
+            connected = self.connect() => connected?,
+        }
+        prepared.await;
+        Ok(())
+    }
+
     async fn carry(&mut self, publication: &mut Publication) -> Ending {
-        publication.convert_webrtc_audio().await;
+        if let Err(ending) = self.prepare_audio(publication).await {
+            return ending;
+        }
         let (mut frames, mut packets) = (Frames::new(self.keeps_layers), Vec::<Packet>::new());
         let mut last_media = Instant::now();
         loop {
