@@ -272,6 +272,11 @@ last-mile: ## the watch page on a phone's links (root); prints first frame, free
 webrtc: ## WHIP and WHEP with 1080p on real links, beside MediaMTX (root); prints frames and freezes (20 minutes; ROWS=loss)
 	@scripts/lab.sh webrtc '$(ROWS)'
 
+.PHONY: ffmpeg-audit
+ffmpeg-audit: ## ffmpeg 9 over WHIP: a slow start, a failed handshake, and the end of its session (a minute)
+	@scripts/setup.sh lab
+	$(CARGO) nextest run --locked --run-ignored only -E 'test(ffmpeg_whip::audit_of_)'
+
 .PHONY: backbone
 backbone: ## origin to edge over long, lossy and narrow links, beside nginx-rtmp (root; 35 minutes a seed; ROWS=loss)
 	@scripts/compare.sh

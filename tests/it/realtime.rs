@@ -3,6 +3,7 @@
 mod backup;
 mod failover;
 mod feeds;
+mod ffmpeg_whip;
 mod pictures;
 mod playout;
 mod sources;

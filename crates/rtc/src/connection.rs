@@ -9,7 +9,7 @@ mod paths;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use str0m::net::Receive;
+use str0m::net::{Receive, Transmit};
 use str0m::rtp::Extension;
 use str0m::{IceCreds, Output, Rtc, RtcConfig};
 use tokio::sync::mpsc;
@@ -60,6 +60,9 @@ pub struct Connection {
     keys: crypto::AgreedKeys,
     /// Once connected.
     media: Option<Media>,
+    is_ffmpeg: bool,
+    /// Whether the client has sent RTP or RTCP, and so has finished its side of the handshake.
+    has_sent_media: bool,
     remote: IceCreds,
     /// The entity tag of the ICE session.
     tag: String,
@@ -99,6 +102,7 @@ impl Connection {
     ) -> Result<(Box<Self>, Response), Error> {
         let (direction, remote) = (offer.direction, offer.credentials.clone());
         let (offered, candidates) = (offer.tracks.clone(), registration.port.candidates());
+        let is_ffmpeg = offer.is_ffmpeg;
         let accept = || offer.accept(config(direction), &candidates);
         let (accepted, keys) = crypto::with_keys(direction == Direction::Publish, accept);
         let (mut rtc, answer) = accepted?;
@@ -116,6 +120,8 @@ impl Connection {
             cname,
             keys,
             media: None,
+            is_ffmpeg,
+            has_sent_media: false,
             remote,
             tag,
             paths: Paths::new(&candidates, registration.port.udp()),
@@ -227,8 +233,8 @@ impl Connection {
         let _ = self.rtc.close();
         while let Ok(output) = self.rtc.poll_output() {
             match output {
-                Output::Transmit(packet) if !is_media(&packet.contents) => self.paths.queue(packet),
-                Output::Transmit(_) | Output::Event(_) => {}
+                Output::Transmit(packet) => self.transmit(packet),
+                Output::Event(_) => {}
                 Output::Timeout(_) => break,
             }
         }
@@ -245,6 +251,10 @@ impl Connection {
             _ if self.paths.is_empty() => {
                 Err(End::Unreached(self.registration.port.local_addr().port()))
             }
+            _ if self.is_ffmpeg && self.has_sent_media => Err(End::Failed(
+                "ffmpeg's last DTLS packet was lost, and it does not repeat it; add -whip_flags dtls_active"
+                    .to_owned(),
+            )),
             _ => Err(End::Failed("the DTLS handshake timed out".to_owned())),
         }
     }
@@ -265,6 +275,7 @@ impl Connection {
         let Some((protocol, local)) = self.paths.local(from, &way) else { return Ok(()) };
         if is_media(&bytes) {
             let is_known = self.paths.note(from, way, false, false, &mut self.registration);
+            self.has_sent_media |= is_known;
             let media = self.media.as_mut().filter(|_| is_known);
             if media.and_then(|media| media.receive(bytes, at)) == Some(true) {
                 self.paths.select(protocol, from, at);
@@ -330,9 +341,7 @@ impl Connection {
     /// Takes the library's next output.
     fn poll_rtc(&mut self) -> Result<Option<Event>, End> {
         match self.rtc.poll_output()? {
-            // Its RTCP would use the same key and indexes as ours.
-            Output::Transmit(packet) if is_media(&packet.contents) => {}
-            Output::Transmit(packet) => self.paths.queue(packet),
+            Output::Transmit(packet) => self.transmit(packet),
             Output::Timeout(due) => self.rtc_due = Some(due),
             Output::Event(str0m::Event::Closed) => return Err(End::Closed),
             Output::Event(str0m::Event::Connected) if self.media.is_none() => {
@@ -343,6 +352,17 @@ impl Connection {
             Output::Event(_) => {}
         }
         Ok(None)
+    }
+
+    /// Queues a packet of the library.
+    fn transmit(&mut self, packet: Transmit) {
+        // After its handshake, any DTLS record makes ffmpeg's socket blocking. It then hangs for good when the session
+        // ends, instead of exiting when its ICE consent expires.
+        let would_block = self.is_ffmpeg && self.has_sent_media && !is_stun(&packet.contents);
+        // The library's RTCP would use the same key and indexes as ours.
+        if !would_block && !is_media(&packet.contents) {
+            self.paths.queue(packet);
+        }
     }
 
     fn start_media(&self) -> Result<Media, End> {

@@ -36,6 +36,7 @@ pub struct Offer {
     pub(crate) direction: Direction,
     pub(crate) tracks: Vec<Track>,
     pub(crate) credentials: IceCreds,
+    pub(crate) is_ffmpeg: bool,
     sdp: SdpOffer,
 }
 
@@ -98,7 +99,8 @@ impl Offer {
         let credentials = ice_credentials(text)
             .ok_or_else(|| Error::Malformed("a=ice-ufrag or a=ice-pwd is missing".to_owned()))?;
         let sdp = SdpOffer::from_sdp_string(&normal).map_err(Error::malformed)?;
-        Ok(Self { direction, tracks, credentials, sdp })
+        let is_ffmpeg = lines.contains(&"s=FFmpegPublishSession");
+        Ok(Self { direction, tracks, credentials, is_ffmpeg, sdp })
     }
 
     /// Whether it has a track of this kind.
