@@ -235,6 +235,17 @@ impl Upstreams {
         self.inner.client.registration().borrow().is_removed
     }
 
+    /// The reason for `/readyz` if no control node responds and no room is received.
+    #[must_use]
+    pub fn cut_off(&self) -> Option<String> {
+        let is_cut_off = self.inner.client.silence() > CUT_OFF_AFTER && !self.is_receiving();
+        is_cut_off.then(|| "cut off: no control node responds".to_owned())
+    }
+
+    fn is_receiving(&self) -> bool {
+        self.inner.rooms.iter().any(|slot| slot.is_receiving())
+    }
+
     /// The feed, and what keeps it subscribed.
     async fn hold(&self, id: &FeedId, holder: Holder) -> Result<(Feed, Hold), OpenError> {
         loop {
@@ -450,9 +461,14 @@ impl Source for Upstreams {
         if self.is_removed() {
             return Some("removed from the cluster".to_owned());
         }
-        let is_cut_off = self.inner.client.silence() > CUT_OFF_AFTER
-            && !self.inner.rooms.iter().any(|slot| slot.is_receiving());
-        is_cut_off.then(|| "cut off: no control node responds".to_owned())
+        // With the cluster's state, an edge that starts while there is no leader can serve the running rooms.
+        let client = &self.inner.client;
+        let is_outside = !client.registration().borrow().is_registered
+            && (client.rejection().is_some() || !client.denylist().is_known());
+        if is_outside && !self.is_receiving() {
+            return Some("has not joined the cluster yet".to_owned());
+        }
+        self.cut_off()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
+use testkit::{eventually, http};
 
 use super::Cluster;
 use crate::fixtures::wan;
@@ -28,7 +29,7 @@ async fn first_node_and_edge_that_list_one_node_stay_in_the_grown_cluster() -> R
     cluster.shows("e1", "/readyz", "lacks the control node o2").await?;
     let (id, memory) =
         (id_at(&cluster, "o2").await?, cluster.place("e1").data().join("cluster.json"));
-    testkit::eventually("e1 remembers", async || {
+    eventually("e1 remembers", async || {
         fs::read_to_string(&memory).ok().filter(|it| it.contains("o3"))
     })
     .await?;
@@ -141,7 +142,7 @@ async fn older_control_store_of_the_only_voter_is_refused() -> Result<()> {
     cluster.start(&["o1"]).await?;
     cluster.place("o1").json(&["cluster", "config", "set", "events.retention=365d"]).await?;
     let memory = store.with_file_name("cluster.json");
-    testkit::eventually("it is remembered", async || {
+    eventually("it is remembered", async || {
         fs::read_to_string(&memory).ok().filter(|it| it.contains("365d"))
     })
     .await?;
@@ -171,4 +172,21 @@ async fn nodes_that_each_list_themselves_first_found_one_cluster() -> Result<()>
     ensure!(founders.iter().filter(|has_founded| **has_founded).count() == 1, "{founders:?}");
     ensure!(id_at(&cluster, "o1").await? == id_at(&cluster, "o2").await?);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn edge_gets_no_viewers_before_it_has_joined() -> Result<()> {
+    let mut cluster = Cluster::new(["o1", "o2", "o3", "e1"], "").await?;
+    for id in ["o1", "e1"] {
+        cluster.spawn(id)?;
+    }
+    cluster.shows("e1", "/readyz", "has not joined").await?;
+    let viewers = cluster.place("e1").at(8080);
+    let ready = http::get(viewers, "/readyz").await?;
+    ensure!(ready.status == 503 && ready.text().contains("has not joined"), "{}", ready.text());
+
+    cluster.start(&["o2", "o3"]).await?;
+    let is_ready = async || http::get(viewers, "/readyz").await.ok().filter(|it| it.status == 200);
+    eventually("the edge is ready", is_ready).await.map(drop)
 }

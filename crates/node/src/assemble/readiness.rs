@@ -54,9 +54,7 @@ fn add_edge_condition(upstreams: Arc<Upstreams>, facts: &Facts) {
         }));
     }
     // A removal is reported for all roles alike.
-    facts.add_condition(Box::new(move || {
-        edge::room::Source::unready(&*upstreams).filter(|_| !upstreams.is_removed())
-    }));
+    facts.add_condition(Box::new(move || upstreams.cut_off().filter(|_| !upstreams.is_removed())));
 }
 
 /// An origin is ready once the words of `room.filter` are in force.
