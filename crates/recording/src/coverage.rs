@@ -55,7 +55,8 @@ impl Coverage {
         loop {
             sleep(INTERVAL).await;
             let live = feeds().into_iter().filter_map(|(room, feed)| {
-                let manifest = Some(feed.manifest()).filter(|it| it.status() == Status::Live)?;
+                let manifest = Some(feed.manifest())
+                    .filter(|it| it.status() == Status::Live && !it.is_idle())?;
                 Some(RecordingId { room, broadcast: manifest.header().generation })
             });
             let sizes = stream::iter(Vec::from_iter(live)).map(|id| self.stored(id));
