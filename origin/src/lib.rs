@@ -124,8 +124,8 @@ pub struct Origin {
     rtmp: Server,
     srt: Option<srt::Server>,
     whip: Arc<Whip>,
-    /// Opens the rooms that are pulled permanently.
-    opener: AbortOnDropHandle<()>,
+    /// Opens the rooms that are pulled permanently, and releases abandoned ones.
+    upkeep: AbortOnDropHandle<((), ())>,
 }
 
 impl Origin {
@@ -194,10 +194,12 @@ impl Origin {
         let listener = Listener::bind(config.rtmp, Arc::clone(&publisher), metrics)?;
         let rtmp = Server::start(listener.with_limits(config.limits));
         let rtmp = rtmp.map_err(|source| Error::Listen { address, source })?;
-        let opener =
-            AbortOnDropHandle::new(tokio::spawn(registry::pulled::keep_open(Arc::clone(&rooms))));
+        let upkeep = AbortOnDropHandle::new(tokio::spawn(futures_util::future::join(
+            registry::pulled::keep_open(Arc::clone(&rooms)),
+            registry::stranded::release_abandoned(Arc::clone(&rooms)),
+        )));
         let whip = Whip::new(entrance(&publisher), publisher.settings.clone());
-        Ok(Self { rooms, replicate, sequencers, publisher, rtmp, srt: None, whip, opener })
+        Ok(Self { rooms, replicate, sequencers, publisher, rtmp, srt: None, whip, upkeep })
     }
 
     /// Opens the SRT listener, with the settings of `[srt]`.
@@ -277,7 +279,7 @@ impl Origin {
 
     /// Stops accepting, ends every push and gives the rooms back. Edges keep what they have.
     pub async fn shutdown(self) {
-        self.opener.abort();
+        self.upkeep.abort();
         let srt = futures_util::future::OptionFuture::from(self.srt.map(srt::Server::shutdown));
         tokio::join!(self.rtmp.shutdown(), srt, self.whip.shutdown());
         self.rooms.leave().await;

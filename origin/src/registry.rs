@@ -11,7 +11,7 @@ mod claim;
 mod handoff;
 mod opening;
 pub(crate) mod pulled;
-mod stranded;
+pub(crate) mod stranded;
 pub(crate) mod stream_end;
 pub(crate) mod takeover;
 

@@ -2,6 +2,7 @@
 
 mod founding;
 mod ledger;
+mod leftovers;
 mod recordings;
 mod released_recovery;
 mod settings;
