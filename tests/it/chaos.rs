@@ -154,6 +154,7 @@ async fn run(options: &Options) -> Result<()> {
     println!("{}\nfiles and logs: {}", options.command(), dir.path().display());
     let recorder = Recorder::new();
     recorder.history().has_webrtc = options.has_sites;
+    recorder.history().has_release = options.released.is_some();
     if let Err(error) = drive(dir.path(), options, &recorder).await {
         recorder.record(Event::Unexpected(format!("the run ended early: {error:#}")));
     }

@@ -300,11 +300,15 @@ fn contents(history: &History, report: &mut Report) {
 }
 
 /// An acknowledged message is stored, whichever one node fails. Retention goes by the clock of its home.
+///
+/// The store of 0.2.0 would keep a message twice, so a new home stores none that it inherits before the upgrade is
+/// finished. A killed home then loses its last ones, as it does in 0.2.0.
 fn messages(history: &History, timeline: &Timeline, stored: &Stored, report: &mut Report) {
     for (at, event) in &history.events {
         let Event::MessagePlaced { id, sent } = event else { continue };
         if timeline.may_lose_memory(*sent..*at + RECOVERY)
             || timeline.has_wrong_clock(None, *sent..*at + RECOVERY)
+            || history.has_release && timeline.origin_fails(*sent..*at + PROPAGATION)
         {
             continue;
         }

@@ -24,6 +24,8 @@ pub(super) struct History {
     /// From when all workloads ran until they were told to stop.
     pub(super) observed: std::ops::Range<Duration>,
     pub(super) has_webrtc: bool,
+    /// Whether nodes of the latest release take part, so that the upgrade is never finished.
+    pub(super) has_release: bool,
     /// Absent if the run ended before the stores were read.
     pub(super) stored: Option<Stored>,
 }

@@ -115,6 +115,10 @@ fn acknowledged_message_survives_one_outage() {
     let lost = || correct().with(50, Event::MessagePlaced { id: "lost".into(), sent: s(50) });
     lost().fault(Kind::Kill, "o2", 50..55).breaks(&[Rule::MessageLost]);
     lost().fault(Kind::Kill, "o2", 50..55).fault(Kind::Kill, "e1", 51..52).breaks(&[]);
+    let upgrading = || History { has_release: true, ..lost() };
+    upgrading().fault(Kind::Kill, "o2", 50..55).breaks(&[]);
+    upgrading().fault(Kind::Kill, "o2", 55..58).breaks(&[Rule::MessageLost]);
+    upgrading().fault(Kind::Kill, "e1", 50..55).breaks(&[Rule::MessageLost]);
 }
 
 #[test]

@@ -119,6 +119,14 @@ impl<'a> Timeline<'a> {
         BTreeSet::from_iter(outages.map(|span| span.node)).len() > 1
     }
 
+    /// Whether the process of an origin is stopped in `time`.
+    pub(super) fn origin_fails(&self, time: Range<Duration>) -> bool {
+        let mut stops = self.history.faults.iter().filter(|span| span.kind.stops_process());
+        stops.any(|span| {
+            time.contains(&span.from) && ORIGINS.iter().any(|it| Some(*it) == span.node)
+        })
+    }
+
     /// Whether the clock of `node`, or of any node, was wrong at some point of `time`.
     pub(super) fn has_wrong_clock(&self, node: Option<Node>, time: Range<Duration>) -> bool {
         let mut steps = self.history.faults.iter().filter(|span| span.kind.is_clock());
