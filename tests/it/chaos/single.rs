@@ -86,7 +86,8 @@ async fn run(cluster: &Arc<Cluster>, name: &str) -> Result<Cost> {
     let from = recorder.now();
     inject(cluster, name, leader, home).await?;
     until_playing(recorder).await?;
-    let cost = Cost::since(&recorder.history(), from);
+    // A rolling restart reaches the leader seconds after its start.
+    let cost = Cost::since(&recorder.history(), from, name != "rolling");
     cluster.until_whole().await.map(|_| cost)
 }
 
@@ -150,7 +151,7 @@ struct Cost {
 }
 
 impl Cost {
-    fn since(history: &History, from: Duration) -> Self {
+    fn since(history: &History, from: Duration, times_election: bool) -> Self {
         let of = |what| times(history, from, |seen| seen == what);
         let longest_gap = |what| {
             let times = [vec![from], of(what)].concat();
@@ -158,7 +159,7 @@ impl Cost {
         };
         let absences = of(Seen::EncoderLeft).into_iter().zip(of(Seen::EncoderConnected));
         let absence = absences.map(|(left, back)| back.saturating_sub(left)).max();
-        let election = of(Seen::Election).first().map(|at| *at - from);
+        let election = of(Seen::Election).first().filter(|_| times_election).map(|at| *at - from);
         let refusals = times(history, from, |seen| matches!(seen, Seen::Refusal(_))).len();
         let missing = of(Seen::Refusal(404)).len();
         Self {

@@ -28,6 +28,7 @@ pub struct Publisher {
     /// Whether the picture is sent a second time, as another track.
     has_rendition: bool,
     is_muted: bool,
+    is_reading: bool,
 }
 
 /// Answers to a push other than acceptance.
@@ -61,6 +62,7 @@ impl Publisher {
             offset_ms: 0,
             has_rendition: false,
             is_muted: false,
+            is_reading: false,
         })
     }
 
@@ -79,6 +81,11 @@ impl Publisher {
     /// Leaves out the audio from now on, or sends it again.
     pub fn set_muted(&mut self, is_muted: bool) {
         self.is_muted = is_muted;
+    }
+
+    /// Reads the server's messages between frames. Otherwise, only a failed write shows that the push has ended.
+    pub fn set_reading(&mut self, is_reading: bool) {
+        self.is_reading = is_reading;
     }
 
     /// Starts timestamps at `ms`.
@@ -107,6 +114,9 @@ impl Publisher {
                 return Ok(());
             }
             sleep_until(self.started + at).await;
+            if self.is_reading {
+                self.client.handle_received().await?;
+            }
             if !self.is_muted || tag.kind != TagKind::Audio {
                 self.send_tag(tag, at_ms).await?;
             }

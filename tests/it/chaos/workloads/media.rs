@@ -38,6 +38,7 @@ pub(super) async fn push(mut client: Client, room: &'static str, key: String) ->
                 client.record(Event::Ingest(origin));
             }
             client.measure(Seen::EncoderConnected);
+            publisher.set_reading(client.cluster.options.is_measurement);
             let is_muting = !client.cluster.options.is_measurement;
             while publisher.send(AUDIO_TIME).await.is_ok() {
                 publisher.set_muted(is_muting);
