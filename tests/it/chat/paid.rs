@@ -24,7 +24,7 @@ const SHOP_KEY: &str = "a key of a shop, of at least thirty-two bytes";
 struct Cluster {
     places: [Place; 5],
     home: Option<Tidewater>,
-    _others: [Tidewater; 4],
+    others: [Tidewater; 4],
     hooks: Receiver<(String, Value)>,
     dir: tempfile::TempDir,
 }
@@ -64,8 +64,8 @@ impl Cluster {
         }
         let edges = tokio::try_join!(e1.start(), e2.start())?;
         status(o1, "three voters", |status| votes(status, 3)).await?;
-        let _others = [first, second, edges.0, edges.1];
-        let cluster = Self { places, home: Some(home), _others, hooks, dir };
+        let others = [first, second, edges.0, edges.1];
+        let cluster = Self { places, home: Some(home), others, hooks, dir };
         let _opener = cluster.join(0, Role::Member, "opener").await?;
         settle_at(&cluster.places[2], ROOM).await?;
         Ok(cluster)

@@ -456,7 +456,7 @@ impl Core {
             }
             ToHome::History { items } => match &mut self.recovery {
                 Some(recovery) => recovery.history(edge, &items),
-                None => self.store_late(&items, out),
+                None => self.store_late(now, &items, out),
             },
         }
     }

@@ -1,6 +1,6 @@
 //! Erasure of a user from all rooms whose home is this node.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,12 +41,15 @@ impl RecentErasures {
 }
 
 impl Sequencers {
-    /// Erases a user from these rooms.
+    /// Erases a user from these rooms, and from all whose chat runs here: that starts before a moved room is open.
     ///
     /// # Errors
     /// [`ChatError`] if one of them is not ready; the call can be repeated.
     pub async fn erase(self: &Arc<Self>, rooms: Vec<RoomId>, uid: &str) -> Result<(), ChatError> {
+        // A task that starts later finds the erasure in this list.
         self.recent_erasures.add(uid);
+        let running = self.rooms.iter().map(|room| room.key().clone());
+        let rooms: HashSet<_> = running.chain(rooms).collect();
         let erase = |room| self.erase_from(room, uid);
         stream::iter(rooms).map(erase).buffer_unordered(CONCURRENT_ROOMS).try_collect().await
     }

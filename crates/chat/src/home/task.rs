@@ -133,7 +133,6 @@ impl Task {
         let moved = room.has_moved() && retained.is_none();
         let now = now(started);
         let mut core = Core::new(now, room.id().clone(), room.epoch(), moved, known);
-        core.set_missed_erasures(shared.recent_erasures.list());
         if let Some(retained) = retained {
             core.restore(now, retained);
         }
@@ -306,7 +305,12 @@ impl Task {
                 self.core.enter(now, edge, enter, &mut self.out);
                 self.core.allow_for_distance(edge, allowance_ms);
             }
-            Input::Message(edge, message) => self.core.handle(now, edge, message, &mut self.out),
+            Input::Message(edge, message) => {
+                if matches!(message, ToHome::Backlog(_) | ToHome::History { .. }) {
+                    self.core.set_missed_erasures(self.shared.recent_erasures.list());
+                }
+                self.core.handle(now, edge, message, &mut self.out);
+            }
             Input::Leave(edge) => self.leave(edge),
             Input::Post(mut message, answer) => {
                 message.request = self.register(answer);

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use auth::Role;
 use serde_json::{Value, json};
 use testkit::{eventually, http};
@@ -98,6 +98,26 @@ async fn erasure_during_a_failover_reaches_pins_and_reports() -> Result<()> {
     ensure!(welcome["m"][0]["x"] == "text of ann", "{welcome}");
     drop(ann);
     cluster.kill_home().await?;
+    erase(&cluster).await?;
+    bob.item(|item| item["erased"] == true).await?;
+    ensure_forgotten(&cluster, &Value::Null).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn erasure_reaches_a_room_whose_new_home_still_looks_for_its_stream() -> Result<()> {
+    let mut cluster = Cluster::start("on_gift").await?;
+    let mut ann = cluster.join(0, Role::Member, "ann").await?;
+    let mut bob = cluster.join(1, Role::Member, "bob").await?;
+    send(&mut ann, &json!({"t": "chat", "c": "1", "x": "text of ann"})).await?;
+    drop(ann);
+    let starts = || {
+        let lines = cluster.others.iter().flat_map(|node| node.log().lines());
+        lines.filter(|line| line.contains("chat starts before the stream is found")).count()
+    };
+    let before = starts();
+    cluster.home.take().context("a home")?.kill().await?;
+    eventually("chat starts at the new home", async || (starts() > before).then_some(())).await?;
     erase(&cluster).await?;
     bob.item(|item| item["erased"] == true).await?;
     ensure_forgotten(&cluster, &Value::Null).await

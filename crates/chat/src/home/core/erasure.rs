@@ -42,7 +42,7 @@ impl Core {
         self.addresses.remove_keys(|user| user == uid);
         self.last_spoke_ms.remove_keys(|user| user == uid);
         if has_items || has_reports {
-            self.place(now, None, Body::Clear(Clear { uid: uid.to_owned(), erased: true }), out);
+            self.announce_erasure(now, uid.to_owned(), out);
         }
         if is_pinned {
             // Removing a key cannot fail.
@@ -52,8 +52,7 @@ impl Core {
         true
     }
 
-    /// Takes the recent erasures of this node. They miss a room that has no home at the time, while its edges still
-    /// hold its past.
+    /// Takes the recent erasures of this node, before an edge brings the room's past, which may have missed them.
     pub(crate) fn set_missed_erasures(&mut self, erasures: Vec<Erasure>) {
         self.missed_erasures = erasures;
     }
@@ -65,6 +64,21 @@ impl Core {
                 self.erase(now, &uid, out);
             }
         }
+    }
+
+    /// Announces those that concern `items`, which only a late edge and its members have.
+    pub(super) fn erase_late(&mut self, now: Now, items: &[Arc<Item>], out: &mut Vec<Output>) {
+        for Erasure { uid, at_unix_ms } in std::mem::take(&mut self.missed_erasures) {
+            let is_erased = |item: &Arc<Item>| item.involves(&uid) && item.ts <= at_unix_ms;
+            // The item would also erase what the user has said since.
+            if items.iter().any(is_erased) && self.items_of(&uid).next().is_none() {
+                self.announce_erasure(now, uid, out);
+            }
+        }
+    }
+
+    fn announce_erasure(&mut self, now: Now, uid: String, out: &mut Vec<Output>) {
+        self.place(now, None, Body::Clear(Clear { uid, erased: true }), out);
     }
 
     fn items_of<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Arc<Item>> {

@@ -143,9 +143,11 @@ impl Core {
 
     /// Stores the unknown messages of a ring that missed the recovery. Their offsets have been reused, so they are not
     /// shown again. The store applies deletions and erasures to them.
-    pub(super) fn store_late(&mut self, items: &[Bytes], out: &mut Vec<Output>) {
+    pub(super) fn store_late(&mut self, now: Now, items: &[Bytes], out: &mut Vec<Output>) {
         let is_missed = |item: &Arc<Item>| is_stored(item) && !self.inherited.contains(item);
-        let missed: Vec<_> = backlog::decode(items).filter(is_missed).collect();
+        let items: Vec<_> = backlog::decode(items).collect();
+        let missed: Vec<_> = items.iter().filter(|item| is_missed(item)).cloned().collect();
+        self.erase_late(now, &items, out);
         self.inherited.add(&missed);
         out.extend(missed.into_iter().map(Output::NoteInherited));
     }

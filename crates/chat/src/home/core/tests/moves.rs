@@ -55,6 +55,21 @@ fn erasure_while_the_room_had_no_home_is_applied() {
 }
 
 #[test]
+fn erasure_reaches_messages_that_only_a_late_edge_has() {
+    let mut old = core(Rules::default());
+    send(&mut old, 0, chat(1, "u", "c", "hi"));
+    let (mut new, mut out) = (successor(&old, Vec::new()), Vec::new());
+    send(&mut old, 1, chat(2, "gone", "c", "hi"));
+    new.enter(at(900), 2, enter(Some(past_of(&old, 0))), &mut Vec::new());
+    let erasure = |uid: &str| Erasure { uid: uid.into(), at_unix_ms: at(5).unix_ms };
+    new.set_missed_erasures(vec![erasure("gone"), erasure("stranger")]);
+    let ring = old.ring.all().iter().map(|item| item.encode_shared()).collect();
+    new.handle(at(950), 2, ToHome::History { items: ring }, &mut out);
+    let cleared = Body::Clear(wire::room::model::Clear { uid: "gone".into(), erased: true });
+    assert_eq!(Vec::from_iter(items(&out).into_iter().map(|item| item.body)), [Some(cleared)]);
+}
+
+#[test]
 fn messages_that_only_a_late_edge_has_are_stored() {
     let mut old = core(Rules::default());
     send(&mut old, 0, chat(1, "u", "known", "hi"));
