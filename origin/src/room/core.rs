@@ -33,6 +33,10 @@ use crate::ingest::{Arrival, Event, Ingest, OtherTracks};
 /// Interval at which a stream is continued while its publisher is away: the length of a part.
 const COVER_EVERY_MS: u64 = 200;
 
+/// Least time for which a new home waits for the publisher before it continues the stream without it. Once it has,
+/// an ingest that arrives can no longer continue without loss.
+pub(super) const TAKEOVER_WAIT_MS: u64 = 2_000;
+
 /// Time for which renditions wait for their last frames after the publisher has left. If the room is moving, the next
 /// home makes those.
 const LAST_FRAMES_MS: u64 = 1_000;
@@ -96,7 +100,7 @@ pub(super) struct Core {
     filled: (u64, u64),
     /// Time at which the stream was last continued without its publisher.
     covered_ms: Option<u64>,
-    /// Time for which the last publisher had been silent when it ended.
+    /// Time for which the stream had stood still when its publisher ended, or when it was taken over.
     silence_ms: u64,
     /// Time at which renditions stop waiting for a publisher that has left.
     flush_ms: Option<u64>,
@@ -210,7 +214,7 @@ impl Core {
             verdicts: Vec::new(),
             filled: (0, 0),
             covered_ms: None,
-            silence_ms: 0,
+            silence_ms: past.map_or(0, |past| past.age_ms.min(ABSENCE_MS - TAKEOVER_WAIT_MS)),
             flush_ms: None,
             close_ms: None,
         };
@@ -684,11 +688,15 @@ mod tests {
     use crate::ingest::replay::Replay;
 
     fn core() -> Core {
+        core_after(None)
+    }
+
+    fn core_after(past: Option<&Past>) -> Core {
         let grant = Grant {
             room: RoomId::new("live", "card").unwrap(),
             home: NodeId::new("o1").unwrap(),
             home_addr: "127.0.0.1:1".parse().unwrap(),
-            epoch: Epoch(5),
+            epoch: Epoch(5 + u64::from(past.is_some())),
             generation: 5,
             msn_base: 1_000,
         };
@@ -704,7 +712,7 @@ mod tests {
             admission: overload::Admission::default(),
         };
         let metrics = Arc::new(Metrics::register(&prometheus::Registry::new()).unwrap());
-        Core::new(&grant, None, &config, metrics)
+        Core::new(&grant, past, &config, metrics)
     }
 
     #[test]
@@ -789,6 +797,20 @@ mod tests {
         core.ended(6_000, &mut out);
         (6_000..7_000).step_by(100).for_each(|now_ms| core.poll(now_ms, &mut out));
         assert!(core.segmenter.counters().held_frames > 0);
+    }
+
+    #[test]
+    fn absence_includes_the_time_of_a_failover() {
+        let (mut old, mut out) = (core(), Vec::new());
+        old.request_publish(0, 9, 0, &mut out);
+        old.message(0, IngestMessage::Numbered { next: 0 }, &mut out).unwrap();
+        for packet in card_packets().into_iter().take(200) {
+            old.message(1_000, packet.into(), &mut out).unwrap();
+        }
+        for (age_ms, wait_ms) in [(0, 4_000), (1_500, 2_500), (3_500, 2_000)] {
+            let past = Past::new(Manifest::clone(&old.feed().manifest()), age_ms);
+            assert_eq!(core_after(Some(&past)).cover_ms(), Some(wait_ms), "after {age_ms} ms");
+        }
     }
 
     #[test]

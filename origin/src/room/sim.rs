@@ -96,6 +96,8 @@ struct Home {
     fetch_at_ms: u64,
     /// The push of the past, if one may go on.
     past: Option<(u64, u64)>,
+    /// Time from which it may continue the past without a publisher, until it does.
+    fills_from_ms: Option<u64>,
     /// The donor of the rendition's past.
     rendition_donor: Option<Donor>,
     job: Option<rendition::Job>,
@@ -221,6 +223,7 @@ impl World {
                 self.fence(node);
                 self.offer(node);
                 self.fetch_bytes(node);
+                self.allow_filling(node);
                 self.with_core(node, |core, now_ms, out| core.poll(now_ms, out))?;
             }
             self.push()?;

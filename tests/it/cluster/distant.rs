@@ -238,6 +238,8 @@ async fn push_continues_after_a_long_cut_of_its_ingest() -> Result<()> {
     let wan = wan::between(&places, |_, _| 0)?;
     let _nodes = try_join_all(places.iter().map(Place::start)).await?;
     let (_, pushing) = open_room(cut).await?;
+    // A room is offline until its encoder has sent media.
+    flv::Viewer::when_live(e1.at(8080), "/live/cut.flv").await?;
     let mut viewer = hls::Viewer::new(&[e1.at(8080)], "live/cut");
     viewer.start().await?;
 

@@ -62,6 +62,8 @@ pub(super) struct Checker {
     segments: BTreeMap<(u64, u64), u64>,
     /// Number of pushes that began under each epoch and were not continued.
     begun: BTreeMap<u64, usize>,
+    /// Epochs whose home has continued the stream without a publisher.
+    filled: BTreeSet<u64>,
     /// Segments with a discontinuity, by the epoch that opened them.
     breaks: BTreeMap<u64, BTreeSet<u64>>,
     edges: [View; EDGES],
@@ -97,6 +99,12 @@ impl Checker {
             self.counts.begun += 1;
             *self.begun.entry(epoch).or_default() += 1;
         }
+    }
+
+    /// The home of `epoch` holds the last picture, after a discontinuity.
+    pub(super) fn fills(&mut self, epoch: u64) {
+        self.filled.insert(epoch);
+        *self.begun.entry(epoch).or_default() += 1;
     }
 
     /// An edge found that what it has and what a home says cannot both be.
@@ -228,6 +236,7 @@ impl Checker {
         let follows = view.last.take().filter(|(last, _)| Some(*last) == before);
         let mut ends = follows.filter(|_| !open.discontinuity).map_or_else(Ends::new, |(_, e)| e);
         let (mut begun, mut has_gap) = (BTreeSet::new(), false);
+        let may_hold = self.has_breaks || self.filled.contains(&open.epoch.0);
         for frame in parts.iter().flat_map(|part| &part.frames) {
             let (track, step, slack, gap) = match frame.track {
                 TrackId::Video => (0, VIDEO_STEP, wander_ticks, 3 * VIDEO_STEP),
@@ -241,7 +250,7 @@ impl Checker {
             }
             if let Some(due) = ends.insert(track, frame.dts + step)
                 && due.abs_diff(frame.dts) > slack
-                && !(self.has_breaks && frame.track == TrackId::Video && frame.dts > due - step)
+                && !(may_hold && frame.track == TrackId::Video && frame.dts > due - step)
             {
                 let what = format!("{:?} at {} where {due} is due", frame.track, frame.dts);
                 return Err(format!("{what} in s{}-{}", open.msn.0, segment.name_epoch().0));

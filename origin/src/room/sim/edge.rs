@@ -206,7 +206,11 @@ impl World {
             streams: BTreeMap::new(),
         };
         for segment in dump.iter().filter_map(opened) {
-            if let Some(frame) = first_frame(resume.as_ref(), segment) {
+            // Frames that overtake the manifest of a diverged home are dropped; a real edge fetches them on request.
+            let known = receiver.target().announced();
+            let is_reused =
+                known.segment(segment.msn).is_some_and(|it| it.open.epoch > segment.epoch);
+            if let Some(frame) = first_frame(resume.as_ref(), segment).filter(|_| !is_reused) {
                 link.open(receiver.target(), segment, frame);
             }
         }

@@ -1,13 +1,15 @@
 //! Start and end of a node as the home of the room, as [`crate::registry`] has it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::Grant;
+use media::segmenter::ABSENCE_MS;
 use rand::Rng as _;
 use replication::SegmentReceiver;
 use wire::{NodeId, RoomId};
 
-use super::super::core::{Core, Past};
+use super::super::core::{Core, Past, TAKEOVER_WAIT_MS};
 use super::edge::Edge;
 use super::{Donor, EDGES, Home, Node, Placement, Recovery, World, rendition};
 use crate::registry::takeover::candidates::{Candidate, Candidates, RECOVERY_TIMEOUT_MS, choose};
@@ -105,6 +107,9 @@ impl World {
             rendition_donor: best.last().copied(),
             job: None,
             is_continuing: false,
+            fills_from_ms: past.as_ref().map(|past| {
+                self.now_ms + ABSENCE_MS.saturating_sub(past.age_ms).max(TAKEOVER_WAIT_MS)
+            }),
             past: mark.zip(past.map(|past| past.age_ms)),
         });
         Ok(())
@@ -165,6 +170,17 @@ impl World {
                 assert!(!(is_taking_over && has_grown), "a part was cut short");
             }
             self.keep_for_successor(node);
+        }
+    }
+
+    /// A new home that has waited its time for the push continues the stream after a discontinuity.
+    pub(super) fn allow_filling(&mut self, node: usize) {
+        let Some(home) = &mut self.nodes[node].home else { return };
+        let open_ms = self.now_ms - home.opened_ms;
+        let has_waited = home.core.absence(open_ms) == Some(Duration::from_millis(open_ms));
+        if has_waited && home.fills_from_ms.take_if(|from_ms| *from_ms <= self.now_ms).is_some() {
+            home.past = None;
+            self.checker.fills(home.epoch);
         }
     }
 
