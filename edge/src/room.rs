@@ -46,9 +46,9 @@ use self::audience::Scope;
 /// one that comes after a fetch has ended starts another.
 pub const MAX_FETCHES: usize = 16;
 
-/// Time in which a publisher that was just accepted says what it sends. A room without a stream is
+/// Time in which the home of a publisher that was just accepted announces its tracks. A room without a stream is
 /// offline after it.
-const BEGIN_HOLD: Duration = Duration::from_millis(500);
+const BEGIN_HOLD: Duration = Duration::from_millis(media::segmenter::TRACKS_MS + 500);
 
 /// Time for which requests are still held once the node shuts down: a part is due well within it.
 const SHUTDOWN_HOLD: Duration = Duration::from_secs(1);

@@ -38,6 +38,7 @@ pub(crate) use listing::longest_segment;
 use live::Clock;
 use live::audio::AudioState;
 use live::video::VideoState;
+pub use startup::TRACKS_MS;
 use startup::{Fixed, Startup};
 
 /// Time for which a publisher is away before the stream continues without it. One that returns earlier goes on

@@ -436,6 +436,22 @@ async fn a_room_without_a_stream_is_404_soon() {
 }
 
 #[tokio::test]
+async fn first_request_waits_while_the_home_determines_the_tracks() {
+    let house = House::open();
+    let feed = Reel::silent();
+    house.source.put(demo(), feed.clone());
+    let multivariant = under_way!(house, "/live/demo.m3u8");
+    tokio::time::sleep(Duration::from_millis(media::segmenter::TRACKS_MS)).await;
+    let running = Reel::running(1).feed;
+    feed.apply(running.attach().0).unwrap();
+    let msn = running.manifest().head().msn;
+    for frame in running.segment_frames(msn, 0).unwrap().frames {
+        feed.push_next(msn, frame).unwrap();
+    }
+    assert_eq!(soon(multivariant).await.unwrap().status, StatusCode::OK);
+}
+
+#[tokio::test]
 async fn a_crowd_on_a_cold_edge_subscribes_once() {
     let house = House::open();
     let closed = house.source.gate.acquire_many(house.source.gate.available_permits() as u32);

@@ -10,8 +10,8 @@ use super::{Now, Sample};
 use crate::timeline::rate::{self, Cadence};
 use crate::track::TrackId;
 
-/// After the first media the track set is fixed.
-pub(super) const TRACKS_MS: u64 = 1_000;
+/// Time after the first media by which the track set is fixed.
+pub const TRACKS_MS: u64 = 1_000;
 
 /// Time for which video that has a configuration is waited for, since the first media. Without it the room would
 /// begin with sound alone, and players cannot add a track.
