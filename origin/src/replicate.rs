@@ -13,7 +13,7 @@ use tracing::{Instrument, debug, debug_span};
 use wire::egress::Traffic;
 use wire::endpoint::Peer;
 use wire::replica::{
-    Fetch, FetchReply, FromEdge, FromHome, LIVE_OFFER, MAX_REQUEST_BYTES, OFFER, Subscribe,
+    Fetch, FetchReply, FromEdge, FromHome, LIVE_OFFER, MAX_REQUEST_BYTES, OFFER, Resume, Subscribe,
 };
 use wire::service::{Service, Serving, Stream, StreamKind};
 use wire::stream::{Receiver, Sender};
@@ -83,6 +83,9 @@ impl Replicate {
             sender.write_message(&FromHome::Accepted { epoch }).await?;
             sender.finish();
             return Ok(());
+        }
+        if let Some(resume) = asked.resume.filter(Resume::has_stream) {
+            room.note_position(&resume).await;
         }
         // A next home of 0.2.0 would not wait for it after a planned move.
         let is_own_edge = peer.node() == self.rooms.client().node()

@@ -32,6 +32,7 @@ use chat::home::ledger::Handle;
 use cluster::Grant;
 use futures_util::future::BoxFuture;
 use media::feed::{Feed, Limits};
+use media::manifest::{Head, Msn};
 use media::rendition::Transcoded;
 use media::segmenter::Settings;
 use parking_lot::Mutex;
@@ -40,7 +41,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info_span};
 use wire::contribute::{Admission, PushDetails, PushRole};
-use wire::replica::Move;
+use wire::replica::{Move, Resume};
 use wire::{Epoch, NodeId, Region, RoomId};
 
 pub(crate) use self::audience_stats::AudienceTracker;
@@ -204,6 +205,7 @@ enum Command {
     Stop(Refusal),
     Hold(bool),
     Pair(Pairing),
+    RetireThrough(Msn),
     Transcoded(String, Transcoded),
     Fence { is_taking_over: bool },
     Close,
@@ -387,6 +389,16 @@ impl Room {
     /// Ends the stream at once: kicked or stopped by an operator.
     pub(crate) async fn stop(&self, reason: Refusal) {
         let _ = self.commands.send(Command::Stop(reason)).await;
+    }
+
+    /// Takes note of a new subscriber's position. If it has listed entries that are replaced here, its playlists will
+    /// begin after them, and so shall those of all edges.
+    pub(crate) async fn note_position(&self, resume: &Resume) {
+        let epoch = media::manifest::Epoch(resume.epoch.0);
+        let head = Head { epoch, msn: Msn(resume.msn), parts: resume.parts };
+        if resume.epoch < self.tenure.grant.epoch && self.feed.announced().replaces(head) {
+            let _ = self.commands.send(Command::RetireThrough(head.msn)).await;
+        }
     }
 
     /// Tells subscribers the progress of a planned move.

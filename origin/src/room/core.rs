@@ -13,7 +13,7 @@ use cluster::Grant;
 use media::Warning;
 use media::codec::Codec;
 use media::feed::{Feed, Limits};
-use media::manifest::{Entry, Epoch, Manifest, Status};
+use media::manifest::{Entry, Epoch, Manifest, Msn, Status};
 use media::packet::{ORIGINAL_OPUS_TRACK, Packet, Uplink};
 use media::rendition::{RenditionSet, Transcoded};
 use media::segmenter::{ABSENCE_MS, Identity, Now, Output, Segmenter};
@@ -503,6 +503,11 @@ impl Core {
         }
         self.life.stop(now_ms, &mut self.verdicts);
         self.settle(out);
+    }
+
+    /// See [`Segmenter::retire_through`].
+    pub(super) fn retire_through(&mut self, last: Msn) {
+        self.segmenter.retire_through(last);
     }
 
     /// Whether members keep the room open.

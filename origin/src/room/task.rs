@@ -203,6 +203,7 @@ impl Task {
                 self.core.stop(now_ms, decisions);
             }
             Command::Hold(held) => self.core.hold(now_ms, held),
+            Command::RetireThrough(last) => self.core.retire_through(last),
             Command::Transcoded(rendition, output) => self.core.transcoded(&rendition, output),
             Command::Fence { is_taking_over } => self.fence(is_taking_over, decisions),
             Command::Close => self.core.close(decisions),

@@ -203,6 +203,32 @@ async fn isolated_edge_continues_after_the_other_side_has_ended_the_stream() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
+async fn playlists_of_all_edges_begin_where_that_of_an_isolated_one_does() -> Result<()> {
+    let cluster = Cluster::start().await?;
+    let [o1, _, _, e1, e2] = &cluster.places;
+    let playlist = async |edge: &Place| {
+        let response = http::get(edge.at(8080), &format!("/{ROOM}/main.m3u8")).await.ok()?;
+        Checker::new().observe(&response.text()).ok().cloned()
+    };
+    for edge in [e1, e2] {
+        eventually("a playlist", async || playlist(edge).await).await?;
+    }
+    cluster.link_sides(Conditions::CUT);
+    cluster.moved_to(o1.id).await?;
+    cluster.nodes[0].log().says(&["stream taken over"]).await?;
+    let isolated = eventually("the isolated playlist", async || playlist(e2).await).await?;
+    let end = isolated.media_sequence + isolated.segments.len() as u64;
+    cluster.link_sides(Conditions::CLEAN);
+    let has_skipped = async || playlist(e2).await.filter(|list| list.media_sequence >= end);
+    let late = eventually("the isolated edge skips the reused numbers", has_skipped).await?;
+    let is_long = async || playlist(e1).await.filter(|list| hls::could_begin_at(list, &late));
+    let other = eventually("three target durations follow", is_long).await?;
+    assert!(other.media_sequence >= late.media_sequence, "{other:?} after {late:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn edge_that_missed_the_end_of_a_stream_does_not_revive_it() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let (old_home, edge) = (cluster.nodes.remove(1), cluster.nodes.remove(2));

@@ -260,3 +260,11 @@ pub fn observe(checker: &mut Checker, text: &str) -> Result<MediaPlaylist, Strin
     }
     checker.observe(text).map(|_| list).map_err(describe)
 }
+
+/// Whether `list` would be long enough if it began where `other` does (RFC 8216bis, 6.2.2).
+#[must_use]
+pub fn could_begin_at(list: &MediaPlaylist, other: &MediaPlaylist) -> bool {
+    let later = list.complete().filter(|segment| segment.msn >= other.media_sequence);
+    later.filter_map(|segment| segment.duration).sum::<f64>()
+        >= 3.0 * f64::from(list.target_duration)
+}

@@ -2,7 +2,8 @@
 //!
 //! An edge that was cut off has media of the earlier home under numbers that the new one has used again. A playlist may
 //! lose entries at its front but never change one, and hls.js stops for good if it does. So the old playlist stays until
-//! the new home has completed a later segment, and the window then begins there.
+//! the new home has completed a later segment, and the window then begins there. The home moves the start of its own
+//! window there as soon as it may ([`crate::segmenter::Segmenter::retire_through`]).
 
 use std::sync::Arc;
 

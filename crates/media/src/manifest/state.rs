@@ -221,6 +221,15 @@ impl Manifest {
         }
     }
 
+    /// Whether an earlier home's stream that ends at `head` has entries whose numbers this one uses again, or will.
+    #[must_use]
+    pub fn replaces(&self, head: Head) -> bool {
+        match self.segment(head.msn) {
+            Some(own) => own.open.epoch > head.epoch || own.parts.len() < head.parts as usize,
+            None => self.last().is_some_and(|last| last.open.msn < head.msn),
+        }
+    }
+
     /// Whether nothing is known of a stream: the room is open, and no publisher has sent anything.
     #[must_use]
     pub fn is_idle(&self) -> bool {

@@ -35,6 +35,8 @@ pub(super) struct Listing {
     listed: VecDeque<Closed>,
     listed_ticks: u64,
     window: WindowStart,
+    /// Earlier segments leave the window as soon as it is long enough without them.
+    retired_before: Msn,
     total_bytes: u64,
     total_ticks: u64,
     peak_bps: u64,
@@ -70,6 +72,7 @@ impl Listing {
             listed: VecDeque::new(),
             listed_ticks: 0,
             window: WindowStart { first, discontinuity_sequence: discontinuity_base(first) },
+            retired_before: first,
             total_bytes: 0,
             total_ticks: 0,
             peak_bps: 0,
@@ -159,6 +162,18 @@ impl Listing {
         }
     }
 
+    pub(super) fn retire_through(&mut self, last: Msn) {
+        self.retired_before = self.retired_before.max(last.next());
+    }
+
+    /// Whether `oldest` is retired, and the segments that are not make a valid playlist.
+    fn can_retire(&self, oldest: Closed) -> bool {
+        let kept = self.listed.iter().filter(|closed| closed.msn >= self.retired_before);
+        let least = 3 * u64::from(self.limit_s()) * SECOND;
+        oldest.msn < self.retired_before
+            && kept.map(|c| u64::from(c.duration)).sum::<u64>() >= least
+    }
+
     /// Lists a closed segment. Returns the new window when old ones leave it.
     pub(super) fn list(&mut self, closed: Closed) -> Option<WindowStart> {
         self.listed.push_back(closed);
@@ -170,7 +185,7 @@ impl Listing {
             let needed = self.min_ticks.max(6 * u64::from(self.limit_s()) * SECOND);
             let needed = needed + longest.unwrap_or(0);
             let enough = self.listed.len() > self.min_segments && others >= needed;
-            if !enough && self.listed.len() <= MAX_LISTED {
+            if !enough && !self.can_retire(oldest) && self.listed.len() <= MAX_LISTED {
                 break;
             }
             self.listed.pop_front();

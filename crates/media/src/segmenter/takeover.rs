@@ -11,7 +11,7 @@ use super::live::audio::AudioState;
 use super::live::video::VideoState;
 use super::{Identity, Output, Phase, Segmenter, Settings, audio_layout, sane};
 use crate::manifest::{
-    CAPTIONS_SINCE, Entry, Epoch, Header, Manifest, Mark, RENDITIONS_SINCE, SegmentMeta,
+    CAPTIONS_SINCE, Entry, Epoch, Header, Manifest, Mark, Msn, RENDITIONS_SINCE, SegmentMeta,
     SegmentSeal, Status,
 };
 use crate::timeline::{self, Timeline};
@@ -70,6 +70,12 @@ impl Segmenter {
         segmenter.clock = Clock::take_over(next, length, last.open.pdt_ms);
         segmenter.previous = Some(PreviousStream { mark, age_ms });
         Some((segmenter, sealed.dump()))
+    }
+
+    /// Removes the segments up to `last` from the window as soon as the later ones last three target durations, the
+    /// least that RFC 8216bis (6.2.2) allows. An edge that has listed others under these numbers cannot list them.
+    pub fn retire_through(&mut self, last: Msn) {
+        self.listing.retire_through(last);
     }
 
     /// The frames that follow are of the push with this name; see [`Mark::publish`]. 0 is one without

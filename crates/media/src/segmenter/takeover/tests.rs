@@ -409,6 +409,38 @@ fn segment_of_a_dead_home_keeps_its_name() {
 }
 
 #[test]
+fn window_follows_an_edge_that_has_listed_replaced_entries() {
+    let source = Source { audio: None, duration_ms: 20_000, ..Source::default() };
+    let (donor, pushes) = dead(&source, 4_500);
+    let mut next = Home::after(&donor.feed, 4, 0).unwrap();
+    let head_at = |ms| dead(&source, ms).0.feed.manifest().head();
+    let replaced =
+        [3_000, 4_500, 4_900, 6_500].map(|ms| next.feed.manifest().replaces(head_at(ms)));
+    assert_eq!(replaced, [false, false, true, true]);
+
+    let late = head_at(6_500);
+    next.segmenter.retire_through(late.msn);
+    let mut out = Vec::new();
+    next.configure(&source);
+    assert!(next.segmenter.continue_push(&mut out));
+    next.publish(out);
+    let from = usize::try_from(next.segmenter.wants().unwrap().1).unwrap();
+    let first = next.feed.manifest().window().first;
+    for push in &pushes[from..] {
+        next.push(push.clone());
+        let manifest = next.feed.manifest();
+        let later = manifest.segments().iter().filter(|segment| segment.open.msn > late.msn);
+        let ticks: u32 = later.filter_map(|segment| segment.duration).sum();
+        if ticks >= 3 * manifest.header().constants.unwrap().target_duration_s * 90_000 {
+            return assert_eq!(manifest.window().first, late.msn.next());
+        }
+        assert_eq!(manifest.window().first, first, "the playlist would be too short");
+        assert!(manifest.replaces(late));
+    }
+    panic!("the stream is too short");
+}
+
+#[test]
 fn unlisted_stream_is_not_taken_over() {
     let source = Source::default();
     let (home, _) = dead(&source, 900);
