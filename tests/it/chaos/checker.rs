@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::timeline::Timeline;
-use super::history::{Event, History, Revocation, Service, Stored};
+use super::history::{Event, History, MUTED_TIME, Revocation, Service, Stored};
 use super::schedule::Node;
 
 /// Time in which a revocation reaches all nodes of a cluster without faults (docs/publish/revoking.md).
@@ -105,15 +105,16 @@ pub(super) fn check(history: &History) -> Report {
 
 /// Checks the rules that need only viewers.
 pub(super) fn check_responses(history: &History) -> Report {
-    let mut report = Report::default();
+    let (mut report, timeline) = (Report::default(), Timeline::new(history));
     contents(history, &mut report);
     for (at, event) in &history.events {
         if let Event::Unexpected(what) = event {
             report.require(false, Rule::Unexpected, || format!("at {at:.1?}: {what}"));
         }
-        report.require(!matches!(event, Event::AudioBehind { .. }), Rule::AudioBehind, || {
-            format!("at {at:.1?}: {event:?}")
-        });
+        // A home of 0.2.0 that takes over a muted stream keeps its silence behind until audio returns.
+        let is_behind = matches!(event, Event::AudioBehind { .. })
+            && !timeline.release_may_take_over(at.saturating_sub(MUTED_TIME)..*at);
+        report.require(!is_behind, Rule::AudioBehind, || format!("at {at:.1?}: {event:?}"));
     }
     report
 }

@@ -13,6 +13,8 @@ use super::schedule::{EDGES, Kind, NODES, Node, Parameter};
 
 /// Progress of a service at a node is recorded at most this often, which bounds the history's growth.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which the encoder sends no audio, again and again.
+pub(super) const MUTED_TIME: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Default)]
 pub(super) struct History {

@@ -132,9 +132,20 @@ fn likes_neither_fall_nor_multiply() {
     then(2).breaks(&[]);
     then(3).breaks(&[Rule::LikesMiscounted]);
     then(0).fault(Kind::Kill, "o2", 4..5).breaks(&[Rule::LikesMiscounted]);
-    correct()
-        .with(9, Event::AudioBehind { edge: "e1", ms: 3_000, frames: 50 })
-        .breaks(&[Rule::AudioBehind]);
+}
+
+#[test]
+fn only_a_home_of_the_release_may_keep_audio_behind() {
+    let behind = |home: &'static str| {
+        correct()
+            .with(48, Event::Placed { requested: home, home: home.into() })
+            .with(50, Event::AudioBehind { edge: "e1", ms: 3_000, frames: 50 })
+    };
+    behind("o2").breaks(&[Rule::AudioBehind]);
+    let downgraded = |home| behind(home).fault(Kind::Build, "o2", 20..22);
+    downgraded("o2").breaks(&[]);
+    downgraded("o3").breaks(&[Rule::AudioBehind]);
+    downgraded("o2").fault(Kind::Build, "o2", 30..32).breaks(&[Rule::AudioBehind]);
 }
 
 #[test]

@@ -127,6 +127,18 @@ impl<'a> Timeline<'a> {
         })
     }
 
+    /// Whether an origin that runs the latest release was given a room in `time`, or may have inherited one.
+    pub(super) fn release_may_take_over(&self, time: Range<Duration>) -> bool {
+        let runs_release = |node: &str, at: Duration| {
+            let builds = self.history.faults.iter().filter(|span| span.kind == Kind::Build);
+            builds.filter(|span| span.node == Some(node) && span.from < at).count() % 2 == 1
+        };
+        let mut events = self.history.events.iter().filter(|(at, _)| time.contains(at));
+        events.any(|(at, it)| matches!(it, Event::Placed { home, .. } if runs_release(home, *at)))
+            || self.origin_fails(time.clone())
+                && ORIGINS.iter().any(|origin| runs_release(origin, time.start))
+    }
+
     /// Whether the clock of `node`, or of any node, was wrong at some point of `time`.
     pub(super) fn has_wrong_clock(&self, node: Option<Node>, time: Range<Duration>) -> bool {
         let mut steps = self.history.faults.iter().filter(|span| span.kind.is_clock());

@@ -13,16 +13,15 @@ use testkit::{flv, hls, http};
 use tokio::time::{sleep, timeout};
 
 use super::{CLIENT_TIMEOUT, Client, RETRY_PAUSE, WATCHED, move_room, token};
-use crate::chaos::history::{Event, Seen, Service};
+use crate::chaos::history::{Event, MUTED_TIME, Seen, Service};
 use crate::chaos::schedule::{Node, ORIGINS};
 
 const PLAYLIST_INTERVAL: Duration = Duration::from_millis(300);
 /// In measurements: the resolution of waits for a part, and the time that an encoder takes to reconnect.
 const MEASURED_INTERVAL: Duration = Duration::from_millis(40);
 const ENCODER_PAUSE: Duration = Duration::from_secs(1);
-/// The encoder sends audio for so long, and then none. The watched room is moved so far into that.
+/// The encoder sends audio for so long, and then none for [`MUTED_TIME`]. The watched room is moved so far into that.
 const AUDIO_TIME: Duration = Duration::from_secs(20);
-const MUTED_TIME: Duration = Duration::from_secs(8);
 const MOVE_AFTER: Duration = Duration::from_secs(3);
 /// Audio may be so far behind its video, for so long.
 const MAX_AUDIO_LAG: (u32, Duration) = (1_000, Duration::from_secs(2));
@@ -116,6 +115,7 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
     let path =
         format!("/{WATCHED}/main.m3u8?token={}", token(WATCHED, &format!("hls-{}", edges[0]))?);
     let (mut checker, mut fetched, mut newest) = (Checker::new(), BTreeSet::new(), None);
+    let mut has_reconnected = false;
     loop {
         sleep(interval).await;
         let (edge, address) = (edges[0], client.cluster.place(edges[0]).at(8080));
@@ -124,9 +124,14 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
             failed => {
                 failed.inspect(|response| client.measure(Seen::Refusal(response.status)));
                 edges.rotate_left(1);
+                has_reconnected = true;
                 continue;
             }
         };
+        if has_reconnected && cannot_follow_yet(&checker, &response.text()) {
+            continue;
+        }
+        has_reconnected = false;
         let list = match hls::observe(&mut checker, &response.text()) {
             Ok(list) => list,
             Err(violations) => {
@@ -156,6 +161,15 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
             newest = last;
         }
     }
+}
+
+/// Whether a playlist begins before the last one, of an edge that skipped reused numbers, because it would be too short
+/// otherwise (docs/operate/recovery.md). Players ignore it.
+fn cannot_follow_yet(checker: &Checker, text: &str) -> bool {
+    let mut alone = Checker::new();
+    let (Some(last), Ok(list)) = (checker.last(), alone.observe(text)) else { return false };
+    let last_begins_in_it = list.segments.iter().skip(1).any(|it| it.msn == last.media_sequence);
+    last_begins_in_it && !hls::could_begin_at(list, last)
 }
 
 fn uris(list: &MediaPlaylist) -> BTreeSet<String> {
