@@ -76,6 +76,10 @@ pub(super) enum Event {
         /// Video frames since it fell behind.
         frames: u64,
     },
+    /// An HLS viewer has reconnected, and the playlist begins earlier than its last one without need.
+    SequenceFell {
+        edge: Node,
+    },
     CountSent,
     Counted,
     Placed {

@@ -135,17 +135,21 @@ fn likes_neither_fall_nor_multiply() {
 }
 
 #[test]
-fn only_a_home_of_the_release_may_keep_audio_behind() {
-    let behind = |home: &'static str| {
-        correct()
-            .with(48, Event::Placed { requested: home, home: home.into() })
-            .with(50, Event::AudioBehind { edge: "e1", ms: 3_000, frames: 50 })
-    };
-    behind("o2").breaks(&[Rule::AudioBehind]);
-    let downgraded = |home| behind(home).fault(Kind::Build, "o2", 20..22);
-    downgraded("o2").breaks(&[]);
-    downgraded("o3").breaks(&[Rule::AudioBehind]);
-    downgraded("o2").fault(Kind::Build, "o2", 30..32).breaks(&[Rule::AudioBehind]);
+fn faults_of_the_release_are_excused_only_after_it_took_a_room_over() {
+    for (event, rule) in [
+        (Event::AudioBehind { edge: "e1", ms: 3_000, frames: 50 }, Rule::AudioBehind),
+        (Event::SequenceFell { edge: "e1" }, Rule::SequenceFell),
+    ] {
+        let moved = |home: &'static str| {
+            let placed = Event::Placed { requested: home, home: home.into() };
+            correct().with(48, placed).with(50, event.clone())
+        };
+        moved("o2").breaks(&[rule]);
+        let downgraded = |home| moved(home).fault(Kind::Build, "o2", 2..4);
+        downgraded("o2").breaks(&[]);
+        downgraded("o3").breaks(&[rule]);
+        downgraded("o2").fault(Kind::Build, "o2", 6..8).breaks(&[rule]);
+    }
 }
 
 #[test]

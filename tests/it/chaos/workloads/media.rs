@@ -128,8 +128,13 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
                 continue;
             }
         };
-        if has_reconnected && cannot_follow_yet(&checker, &response.text()) {
-            continue;
+        if has_reconnected && let Some(could_follow) = begins_earlier(&checker, &response.text()) {
+            // Players ignore such a playlist.
+            if !could_follow {
+                continue;
+            }
+            client.record(Event::SequenceFell { edge });
+            checker = Checker::new();
         }
         has_reconnected = false;
         let list = match hls::observe(&mut checker, &response.text()) {
@@ -163,13 +168,13 @@ pub(super) async fn watch_hls(mut client: Client, mut edges: Vec<Node>) -> Resul
     }
 }
 
-/// Whether a playlist begins before the last one, of an edge that skipped reused numbers, because it would be too short
-/// otherwise (docs/operate/recovery.md). Players ignore it.
-fn cannot_follow_yet(checker: &Checker, text: &str) -> bool {
+/// If a playlist begins before the last one, as after an edge that skipped reused numbers: whether it would be long
+/// enough without doing so (docs/operate/recovery.md).
+fn begins_earlier(checker: &Checker, text: &str) -> Option<bool> {
     let mut alone = Checker::new();
-    let (Some(last), Ok(list)) = (checker.last(), alone.observe(text)) else { return false };
+    let (last, list) = (checker.last()?, alone.observe(text).ok()?);
     let last_begins_in_it = list.segments.iter().skip(1).any(|it| it.msn == last.media_sequence);
-    last_begins_in_it && !hls::could_begin_at(list, last)
+    last_begins_in_it.then(|| hls::could_begin_at(list, last))
 }
 
 fn uris(list: &MediaPlaylist) -> BTreeSet<String> {
