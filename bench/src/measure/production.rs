@@ -18,6 +18,9 @@ use crate::report::Report;
 use crate::scenario::Options;
 use search::{Search, Step, Verdict};
 
+/// Start of the names of the second search's figures.
+pub(super) const PUSHED: &str = "pushed stream: ";
+
 const MIN_DELIVERED: f64 = 0.98;
 /// Share of the edge's core that other programs may use before a step is doubtful.
 const MAX_FOREIGN: f64 = 0.15;
@@ -59,9 +62,8 @@ fn compare(cluster: &Cluster, options: &Options, args: &MeasureArgs) -> Result<M
             figure("pushed stream ÷ LL-HLS", pushed.value / polling.value, "", Some(AtLeast(1.8)));
         figures.push(Figure { is_lower_bound: pushed.is_lower_bound, ..ratio });
     }
-    figures.extend(
-        pushed.into_iter().map(|it| Figure { name: format!("pushed stream: {}", it.name), ..it }),
-    );
+    figures
+        .extend(pushed.into_iter().map(|it| Figure { name: format!("{PUSHED}{}", it.name), ..it }));
     Ok((figures, problems))
 }
 

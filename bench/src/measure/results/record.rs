@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::Setup;
 use crate::measure::Measured;
 use crate::measure::cases::{Case, Figure, Promise, Setting};
+use crate::measure::production::PUSHED;
 use crate::process;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -39,9 +40,7 @@ impl Record {
             !figures.is_empty() && (is_doubtful || problems.is_empty())
         });
         let runs: Vec<&[Figure]> = kept.map(|(figures, _)| &figures[..]).collect();
-        let mut ranked = runs.clone();
-        ranked.sort_by(|a, b| a[0].value.total_cmp(&b[0].value));
-        let middle = ranked.get(ranked.len().saturating_sub(1) / 2).copied().unwrap_or_default();
+        let middle = median_run(&runs, "").unwrap_or_default();
         let row = |figure: &Figure| {
             let same = || {
                 runs.iter()
@@ -51,10 +50,13 @@ impl Record {
             };
             let values: Vec<f64> = same().map(|figure| rounded(figure.value)).collect();
             // The figures of a search describe one audience, so they all come from the run with the median one.
-            let is_search = matches!(case.setting, Setting::Production);
+            let is_search = matches!(case.setting, Setting::Production) && figure.promise.is_none();
+            let search = if figure.name.starts_with(PUSHED) { PUSHED } else { "" };
+            let of_search = median_run(&runs, search)
+                .and_then(|run| run.iter().find(|it| is_search && it.name == figure.name));
             Row {
                 figure: figure.name.clone(),
-                median: rounded(if is_search { figure.value } else { median(values.clone()) }),
+                median: rounded(of_search.map_or_else(|| median(values.clone()), |it| it.value)),
                 unit: figure.unit.to_owned(),
                 runs: values,
                 is_lower_bound: same().any(|figure| figure.is_lower_bound),
@@ -89,6 +91,14 @@ impl Record {
             row.target.map_or("", |target| if target.holds(row.median) { "yes" } else { "**no**" });
         format!("{}{mark} | {runs} | {target} | {met}", median.trim_end())
     }
+}
+
+/// The run with the median of its first figure whose name begins with `prefix`.
+fn median_run<'a>(runs: &[&'a [Figure]], prefix: &str) -> Option<&'a [Figure]> {
+    let first = |run: &[Figure]| Some(run.iter().find(|it| it.name.starts_with(prefix))?.value);
+    let mut ranked: Vec<_> = runs.iter().filter_map(|run| Some((first(run)?, *run))).collect();
+    ranked.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+    ranked.get(ranked.len().saturating_sub(1) / 2).map(|(_, run)| *run)
 }
 
 /// The median of at least one value.

@@ -60,6 +60,17 @@ fn a_search_reports_its_bound_with_the_cpu_of_the_same_run() {
 }
 
 #[test]
+fn each_search_has_its_own_median_run() {
+    let run = |[polling, pushed]: [f64; 2]| {
+        let pushed = figure("pushed stream: viewers", pushed, "", None);
+        (vec![figure("viewers", polling, "", None), pushed], Vec::new())
+    };
+    let runs = [[1026.0, 2263.0], [676.0, 2566.0], [496.0, 1739.0]].map(run);
+    let medians = record("production", "a", &runs).rows.into_iter().map(|row| short(row.median));
+    assert_eq!(Vec::from_iter(medians), ["676", "2263"]);
+}
+
+#[test]
 fn committed_pages_match_their_records() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("RESULTS.md");
     for (path, text) in Results::read(&page).unwrap().files(&page).unwrap() {
