@@ -12,6 +12,8 @@ const LASTING_SEI_TYPES: [u8; 7] = [6, 45, 47, 137, 144, 147, 148];
 const UNREGISTERED_USER_DATA: u8 = 5;
 /// ISO/IEC 14496-10, D.1.8.
 const RECOVERY_POINT: usize = 6;
+/// The type and size of a message without payload.
+const MIN_MESSAGE_BYTES: usize = 2;
 /// An SEI unit with its length, and a recovery point whose `recovery_frame_cnt` is 0. It overrides an earlier one.
 const IMMEDIATE_RECOVERY: [u8; 9] = [0, 0, 0, 5, 6, 6, 1, 0xc4, 0x80];
 
@@ -96,7 +98,13 @@ fn message_types(sei: &[u8]) -> impl Iterator<Item = usize> {
         zeros = if *byte == 0 { zeros + 1 } else { 0 };
         !is_escape
     });
+    let mut unread = 0;
     std::iter::from_fn(move || {
+        // A payload may have kilobytes. It is only walked if another message can follow it.
+        if bytes.size_hint().1? < unread + MIN_MESSAGE_BYTES {
+            return None;
+        }
+        bytes.by_ref().take(unread).for_each(drop);
         let mut number = || {
             let mut sum = 0;
             loop {
@@ -108,7 +116,8 @@ fn message_types(sei: &[u8]) -> impl Iterator<Item = usize> {
             }
         };
         let (kind, size) = (number()?, number()?);
-        (bytes.by_ref().take(size).count() == size).then_some(kind)
+        unread = size;
+        (bytes.size_hint().1? >= size).then_some(kind)
     })
 }
 
@@ -122,6 +131,21 @@ fn caption_packets(sei: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn messages_are_found_behind_any_payload() {
+        let long = [&[5, 0xff, 45][..], &[b'.'; 300]].concat();
+        for (sei, expected) in [
+            ([&long[..], &[0x80]].concat(), &[5][..]),
+            ([&long[..], &[6, 1, 0xc4, 0x80]].concat(), &[5, 6]),
+            (vec![5, 3, 0, 0, 3, 1, 6, 1, 0xc4, 0x80], &[5, 6]),
+            (vec![5, 3, 0, 0, 3, 1, 0x80], &[5]),
+            (vec![1, 0, 6, 0], &[1, 6]),
+            (vec![6, 9, 0xc4, 0x80], &[]),
+        ] {
+            assert_eq!(Vec::from_iter(message_types(&sei)), expected, "{sei:02x?}");
+        }
+    }
 
     #[test]
     fn captions_are_told_from_padding_and_other_data() {
