@@ -267,13 +267,10 @@ impl FlvMuxTask {
                 Read::Frames(frames) => {
                     state.stalled_since = None;
                     let rate = self.producer.feed.manifest().header().frame_rate_milli;
-                    let pushed = frames.into_iter().try_for_each(|frame| {
-                        match state.select(self.producer.tracks, frame) {
-                            Some(frame) => state.chunker.push(&frame, rate, now),
-                            None => Ok(()),
-                        }
-                    });
-                    match pushed {
+                    let select = |frame| state.select(self.producer.tracks, frame);
+                    let frames: Vec<_> = frames.into_iter().filter_map(select).collect();
+                    state.chunker.announce(&frames);
+                    match frames.iter().try_for_each(|frame| state.chunker.push(frame, rate, now)) {
                         Ok(()) => continue,
                         Err(broken) => break Some(broken.close()),
                     }

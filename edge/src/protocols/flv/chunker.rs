@@ -55,6 +55,8 @@ pub(super) struct Chunker {
     last: TrackTimes,
     /// Frames are passed over until decoding can start.
     needs_key: bool,
+    /// Bytes of the tags that were announced and are not pushed yet.
+    expected_bytes: usize,
     end_ms: u64,
     sequence: u64,
     offset: u64,
@@ -78,9 +80,22 @@ impl Chunker {
             ts: media::ts::Muxer::default(),
             last: TrackTimes::default(),
             needs_key: true,
+            expected_bytes: 0,
             end_ms: 0,
             sequence: 0,
             offset: 0,
+        }
+    }
+
+    /// Announces the frames that are pushed next, so that their chunk is allocated once.
+    pub(super) fn announce(&mut self, frames: &[Timed]) {
+        self.expected_bytes = frames.iter().map(|timed| self.tag_len(timed)).sum();
+    }
+
+    fn tag_len(&self, timed: &Timed) -> usize {
+        match (self.container, timed.config.track(timed.frame.track)) {
+            (Container::Flv(form), Some(track)) => form.tag_len(track, &timed.frame),
+            _ => 0,
         }
     }
 
@@ -94,7 +109,9 @@ impl Chunker {
         frame_rate_milli: Option<u32>,
         now: Instant,
     ) -> Result<(), Broken> {
-        let frame = &timed.frame;
+        let (frame, tag_len) = (&timed.frame, self.tag_len(timed));
+        let capacity = self.expected_bytes.min(FULL_BYTES).max(tag_len);
+        self.expected_bytes = self.expected_bytes.saturating_sub(tag_len);
         let preamble = self.preamble_for(&timed.config, frame_rate_milli, now)?;
         if self.last.get(frame.track).is_some_and(|last| frame.dts < last) {
             return Err(Broken::Timeline);
@@ -114,10 +131,7 @@ impl Chunker {
         let time_ms = writer::time_ms(track, frame.dts);
         let is_start = key && self.open.is_none();
         let open = self.open.get_or_insert_with(|| Open {
-            buffer: FrameBuffer::with_capacity(match self.container {
-                Container::Flv(form) => form.tag_len(track, frame),
-                Container::Ts => 0,
-            }),
+            buffer: FrameBuffer::with_capacity(capacity),
             key,
             span: time_ms..self.end_ms,
         });
@@ -129,7 +143,7 @@ impl Chunker {
         let out = open.buffer.tags();
         let written = match self.container {
             Container::Flv(form) => {
-                out.reserve(form.tag_len(track, frame));
+                out.reserve(tag_len);
                 form.write_frame(out, track, frame)
             }
             Container::Ts => {

@@ -62,8 +62,9 @@ pub(crate) struct Chunk {
     /// Bytes of all chunks of the broadcast up to the start of this one.
     pub(crate) offset: u64,
     framed: Framed,
-    head: OnceLock<Framed>,
-    headers: OnceLock<Framed>,
+    // Boxed, because few chunks have them.
+    head: OnceLock<Box<Framed>>,
+    headers: OnceLock<Box<Framed>>,
 }
 
 impl Chunk {
@@ -128,12 +129,14 @@ impl Chunk {
 
     /// Bytes in front of this chunk for a viewer that starts with it.
     pub(crate) fn head(&self, framing: Framing) -> &Bytes {
-        self.head.get_or_init(|| self.preamble.headers.head(self.span.start)).get(framing)
+        self.head.get_or_init(|| self.preamble.headers.head(self.span.start).into()).get(framing)
     }
 
     /// The same for a viewer that had another configuration.
     pub(crate) fn headers(&self, framing: Framing) -> &Bytes {
-        self.headers.get_or_init(|| self.preamble.headers.change(self.span.start)).get(framing)
+        self.headers
+            .get_or_init(|| self.preamble.headers.change(self.span.start).into())
+            .get(framing)
     }
 }
 
