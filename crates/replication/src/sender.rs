@@ -13,7 +13,7 @@ use futures_util::future::OptionFuture;
 use media::feed::LogCursor;
 use media::manifest::{Entry, Msn, SegmentClose, SegmentOpen, encode};
 use tokio::sync::watch;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tracing::{debug, info};
 use wire::audience::total;
 use wire::egress::FlowState;
@@ -51,6 +51,7 @@ pub async fn serve(
     let _admitted = source.admit(&peer.hello().region);
     info!(feed = %request.feed, edge = %peer.node(), "edge subscribed");
     sender.write_message(&FromHome::Accepted { epoch: source.epoch() }).await?;
+    let beats = Beats::of(&source, peer.connected_at());
     let subscription = Subscription {
         version: peer.version(),
         segments: Segments::new(Arc::clone(&source), peer, request.subscription),
@@ -62,7 +63,7 @@ pub async fn serve(
         viewers: 0,
         refused: 0,
     };
-    subscription.run(slot, request.resume.filter(Resume::has_stream), receiver).await
+    subscription.run(slot, beats, request.resume.filter(Resume::has_stream), receiver).await
 }
 
 /// One subscription that is served.
@@ -85,6 +86,7 @@ impl Subscription {
     async fn run(
         mut self,
         slot: SubscriberSlot,
+        mut beats: Beats,
         resume: Option<Resume>,
         mut receiver: Receiver,
     ) -> Result<(), Error> {
@@ -94,7 +96,6 @@ impl Subscription {
         if over {
             return self.finish().await;
         }
-        let mut beats = Beats::of(&self.source);
         let closed = self.source.closed().clone();
         let mut moves = self.source.moves();
         moves.mark_changed();
@@ -281,13 +282,11 @@ enum Beats {
 }
 
 impl Beats {
-    fn of(source: &Arc<dyn Source>) -> Self {
+    fn of(source: &Arc<dyn Source>, connected_at: Instant) -> Self {
         if let Some(passed) = source.beats() {
             return Self::Passed(passed);
         }
-        let mut every = interval(Duration::from_millis(BEAT_INTERVAL_MS));
-        every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self::Own { source: Arc::clone(source), every, number: 0 }
+        Self::Own { source: Arc::clone(source), every: beat_times(connected_at), number: 0 }
     }
 
     /// The next one. Cancel-safe. Without a home there is none.
@@ -305,6 +304,29 @@ impl Beats {
                 }
                 *beats.borrow_and_update()
             }
+        }
+    }
+}
+
+/// Now, and then the same times for all subscriptions of a connection, whose beats thus share packets and wake-ups.
+fn beat_times(connected_at: Instant) -> Interval {
+    let mut times = interval_at(connected_at, Duration::from_millis(BEAT_INTERVAL_MS));
+    times.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    times
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn beats_begin_at_once_and_then_keep_the_phase_of_their_connection() {
+        let connected_at = Instant::now();
+        tokio::time::sleep(Duration::from_millis(10_100)).await;
+        let mut times = beat_times(connected_at);
+        for expected_ms in [10_100, 10_250, 10_500] {
+            times.tick().await;
+            assert_eq!(connected_at.elapsed().as_millis(), expected_ms);
         }
     }
 }

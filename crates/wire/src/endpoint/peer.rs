@@ -217,7 +217,9 @@ impl Peer {
         length > limit
     }
 
-    pub(super) fn connected_at(&self) -> Instant {
+    /// Time at which the connection was established.
+    #[must_use]
+    pub fn connected_at(&self) -> Instant {
         self.connected_at
     }
 
