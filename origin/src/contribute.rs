@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, info, info_span, warn};
+use transport::signal::Signal;
 use wire::contribute::{
     Admission, Ahead, Contribute, MAX_CONTROL_BYTES, PushDetails, PushPriority, Reply, StopReason,
 };
@@ -139,8 +140,10 @@ impl Relay {
     /// Carries the push over `link` until there is a link to another home. None if the publisher has left.
     async fn follow(&self, intake: &mut Intake, mut link: Link) -> Option<Result<Link, Refusal>> {
         let (epoch, lost) = (link.epoch, CancellationToken::new());
+        let (mut watch, is_lost) = (self.rooms.watch(&self.room), lost.clone());
         let mut next = pin!(async {
-            lost.run_until_cancelled(moved(&mut self.rooms.watch(&self.room), epoch)).await;
+            let change = async move { is_lost.run_until_cancelled(moved(&mut watch, epoch)).await };
+            Signal::new(change).await;
             // Boxed: most pushes never need it.
             Box::pin(self.resume(epoch)).await
         });

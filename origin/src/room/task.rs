@@ -4,13 +4,14 @@
 
 mod standby;
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::Refusal;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 use wire::Epoch;
@@ -95,12 +96,14 @@ impl Task {
         let _closes = self.closed.clone().drop_guard();
         let mut batch = Vec::with_capacity(MESSAGES_PER_TURN);
         let mut decisions = Vec::new();
+        // Postponing a timer is much cheaper than registering one.
+        let mut timer = pin!(sleep_until(self.started));
         while !self.core.is_closed() {
             if !self.authority.is_confirmed(&self.confirmed) {
                 self.confirm(&mut decisions).await;
                 continue;
             }
-            let input = self.wait(&mut batch).await;
+            let input = self.wait(&mut batch, timer.as_mut()).await;
             // Stopped and resumed in this wait, the room may have another home by now.
             if !self.authority.is_confirmed(&self.confirmed) && !matches!(input, Input::Command(_))
             {
@@ -136,10 +139,13 @@ impl Task {
         }
     }
 
-    async fn wait(&mut self, batch: &mut Vec<IngestMessage>) -> Input {
+    async fn wait(&mut self, batch: &mut Vec<IngestMessage>, mut timer: Pin<&mut Sleep>) -> Input {
         let deadline = self.core.deadline_ms().into_iter().chain(self.pair.deadline_ms()).min();
         let standby = async { Some(self.pair.standby.as_mut()?.pushed.intake.recv().await) };
         let deadline = deadline.map(|ms| self.started + Duration::from_millis(ms));
+        if let Some(deadline) = deadline.filter(|at| *at != timer.deadline()) {
+            timer.as_mut().reset(deadline);
+        }
         tokio::select! {
             biased;
             _ = self.pauses.changed() => Input::Review,
@@ -147,7 +153,7 @@ impl Task {
             command = self.inbox.recv() => Input::Command(command.unwrap_or(Command::Close)),
             () = messages(&mut self.incumbent, batch) => Input::Messages,
             Some(message) = standby => Input::Standby(message),
-            () = until(deadline) => Input::Review,
+            () = timer, if deadline.is_some() => Input::Review,
         }
     }
 
@@ -335,13 +341,6 @@ async fn messages(
                 batch.push(message);
             }
         }
-        None => std::future::pending().await,
-    }
-}
-
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(at) => sleep_until(at).await,
         None => std::future::pending().await,
     }
 }
