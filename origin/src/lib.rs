@@ -169,6 +169,8 @@ impl Origin {
             Arc::clone(&room_metrics),
             tasks,
         );
+        let compat = config.rooms.compat.clone();
+        let replicate = Arc::new(Replicate::new(Arc::clone(&rooms), standby, compat, room_metrics));
         let sequencers = Sequencers::new(
             config.rooms,
             config.hooks.clone(),
@@ -176,7 +178,6 @@ impl Origin {
             client.clone(),
             registry,
         )?;
-        let replicate = Arc::new(Replicate::new(Arc::clone(&rooms), standby, room_metrics));
         let publisher = Arc::new(Publisher {
             node,
             settings: config.settings,

@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::{Compat, Release};
 use futures_util::future::OptionFuture;
 use tracing::{Instrument, debug, debug_span};
 use wire::egress::Traffic;
@@ -33,12 +34,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Replicate {
     rooms: Arc<Registry>,
     standby: Arc<Standby>,
+    compat: Compat,
     metrics: Arc<Metrics>,
 }
 
 impl Replicate {
-    pub(crate) fn new(rooms: Arc<Registry>, standby: Arc<Standby>, metrics: Arc<Metrics>) -> Self {
-        Self { rooms, standby, metrics }
+    pub(crate) fn new(
+        rooms: Arc<Registry>,
+        standby: Arc<Standby>,
+        compat: Compat,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        Self { rooms, standby, compat, metrics }
     }
 
     async fn subscribe(
@@ -84,13 +91,16 @@ impl Replicate {
             sender.finish();
             return Ok(());
         }
-        if let Some(resume) = asked.resume.filter(Resume::has_stream) {
+        // It shortens playlists below `hls.window`, which was a strict minimum before.
+        if let Some(resume) = asked.resume.filter(Resume::has_stream)
+            && self.compat.get() >= Release::V0_3
+        {
             room.note_position(&resume).await;
         }
         // A next home of 0.2.0 would not wait for it after a planned move.
         let is_own_edge = peer.node() == self.rooms.client().node()
             && asked.feed.rendition.is_none()
-            && self.rooms.is_upgraded_to(base::Release::V0_3);
+            && self.rooms.is_upgraded_to(Release::V0_3);
         let _own_edge = is_own_edge.then(|| room.count_own_edge());
         let source: Arc<dyn replication::Source> = match asked.feed.rendition {
             None => room,

@@ -17,8 +17,6 @@ use super::schedule::Node;
 const PROPAGATION: Duration = Duration::from_secs(2);
 /// Time in which the healthy nodes work again after an outage begins or ends.
 pub(super) const RECOVERY: Duration = Duration::from_secs(10);
-/// Duration of a playlist with the default settings.
-const HLS_WINDOW: Duration = Duration::from_secs(30);
 /// Owed time after which one silence is a stall, however many outages began and ended in it.
 const OWED_SILENCE: Duration = Duration::from_secs(20);
 /// Time in which everything that depends on the time of day is right again after a clock is corrected.
@@ -114,14 +112,16 @@ pub(super) fn check_responses(history: &History) -> Report {
         if let Event::Unexpected(what) = event {
             report.require(false, Rule::Unexpected, || format!("at {at:.1?}: {what}"));
         }
-        // A home of 0.2.0 that takes over a muted stream keeps its silence behind until audio returns, and it keeps
-        // numbers in the window that an edge skips.
-        let (rule, lasts) = match event {
-            Event::AudioBehind { .. } => (Rule::AudioBehind, MUTED_TIME),
-            Event::SequenceFell { .. } => (Rule::SequenceFell, HLS_WINDOW + RECOVERY),
+        // A home of 0.2.0 that takes over a muted stream keeps its silence behind until audio returns. A cluster of
+        // 0.2.0 keeps numbers in the window that an edge skips.
+        let (rule, is_of_release) = match event {
+            Event::AudioBehind { .. } => {
+                let muted = at.saturating_sub(MUTED_TIME)..*at;
+                (Rule::AudioBehind, timeline.release_may_take_over(muted))
+            }
+            Event::SequenceFell { .. } => (Rule::SequenceFell, history.has_release),
             _ => continue,
         };
-        let is_of_release = timeline.release_may_take_over(at.saturating_sub(lasts)..*at);
         report.require(is_of_release, rule, || format!("at {at:.1?}: {event:?}"));
     }
     report

@@ -56,6 +56,10 @@ impl Cluster {
             Store::Sqlite => None,
         };
         places.iter().try_for_each(|place| configure(place, postgres.as_ref()))?;
+        // The latest release would refuse the key.
+        for place in places.iter().filter(|_| options.released.is_none()) {
+            place.append("[compat]\nrelease = \"0.3\"\n")?;
+        }
         if options.has_sites || options.is_srt {
             places.iter().try_for_each(open_ports)?;
         }

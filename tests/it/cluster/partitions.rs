@@ -49,10 +49,11 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Result<Self> {
-        Self::with_grace("60s").await
+        Self::with("").await
     }
 
-    async fn with_grace(publish_grace: &str) -> Result<Self> {
+    /// With these sections in every node's configuration.
+    async fn with(sections: &str) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
         let [_, o2, o3, ..] = &places;
@@ -61,7 +62,7 @@ impl Cluster {
         for place in &places {
             place.set("auth", &format!("token_secret = \"{SECRET}\""))?;
             place.set("cluster", "bypass = false")?;
-            place.append(&format!("[room]\npublish_grace = \"{publish_grace}\"\n"))?;
+            place.append(sections)?;
         }
         let wan = wan::between(&places, |_, _| 0)?;
         let nodes = try_join_all(places.iter().map(Place::start)).await?;
@@ -158,7 +159,7 @@ async fn playlists_stay_intact_when_the_isolated_stream_is_continued() -> Result
 /// Isolates the home with its encoder for `segments`, until both playlists advance again. Returns by how many segments
 /// the isolated one was ahead when the partition healed: so long it stands still, if the stream is continued.
 async fn lead_after_isolation(publish_grace: &str, segments: u64) -> Result<u64> {
-    let cluster = Cluster::with_grace(publish_grace).await?;
+    let cluster = Cluster::with(&format!("[room]\npublish_grace = \"{publish_grace}\"\n")).await?;
     let [o1, _, _, e1, e2] = &cluster.places;
     let [isolated, other] = [0, 0].map(Cell::new);
     let passes = async |newest: &Cell<u64>, goal| {
@@ -204,7 +205,22 @@ async fn isolated_edge_continues_after_the_other_side_has_ended_the_stream() -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn playlists_of_all_edges_begin_where_that_of_an_isolated_one_does() -> Result<()> {
-    let cluster = Cluster::start().await?;
+    let (isolated, other) = media_sequences_after_reused_numbers("0.3").await?;
+    assert!(other >= isolated, "{other} after {isolated}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn cluster_of_an_earlier_release_keeps_its_window_after_a_partition() -> Result<()> {
+    let (isolated, other) = media_sequences_after_reused_numbers("0.2").await?;
+    assert!(other < isolated, "{other} after {isolated}");
+    Ok(())
+}
+
+/// Of an edge that was isolated and of another, once the other's playlist could begin with the same segment.
+async fn media_sequences_after_reused_numbers(release: &str) -> Result<(u64, u64)> {
+    let cluster = Cluster::with(&format!("[compat]\nrelease = \"{release}\"\n")).await?;
     let [o1, _, _, e1, e2] = &cluster.places;
     let playlist = async |edge: &Place| {
         let response = http::get(edge.at(8080), &format!("/{ROOM}/main.m3u8")).await.ok()?;
@@ -223,8 +239,7 @@ async fn playlists_of_all_edges_begin_where_that_of_an_isolated_one_does() -> Re
     let late = eventually("the isolated edge skips the reused numbers", has_skipped).await?;
     let is_long = async || playlist(e1).await.filter(|list| hls::could_begin_at(list, &late));
     let other = eventually("three target durations follow", is_long).await?;
-    assert!(other.media_sequence >= late.media_sequence, "{other:?} after {late:?}");
-    Ok(())
+    Ok((late.media_sequence, other.media_sequence))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -135,21 +135,25 @@ fn likes_neither_fall_nor_multiply() {
 }
 
 #[test]
-fn faults_of_the_release_are_excused_only_after_it_took_a_room_over() {
-    for (event, rule) in [
-        (Event::AudioBehind { edge: "e1", ms: 3_000, frames: 50 }, Rule::AudioBehind),
-        (Event::SequenceFell { edge: "e1" }, Rule::SequenceFell),
-    ] {
-        let moved = |home: &'static str| {
-            let placed = Event::Placed { requested: home, home: home.into() };
-            correct().with(48, placed).with(50, event.clone())
-        };
-        moved("o2").breaks(&[rule]);
-        let downgraded = |home| moved(home).fault(Kind::Build, "o2", 2..4);
-        downgraded("o2").breaks(&[]);
-        downgraded("o3").breaks(&[rule]);
-        downgraded("o2").fault(Kind::Build, "o2", 6..8).breaks(&[rule]);
-    }
+fn late_audio_is_excused_only_after_the_release_took_a_room_over() {
+    let moved = |home: &'static str| {
+        let placed = Event::Placed { requested: home, home: home.into() };
+        correct()
+            .with(48, placed)
+            .with(50, Event::AudioBehind { edge: "e1", ms: 3_000, frames: 50 })
+    };
+    moved("o2").breaks(&[Rule::AudioBehind]);
+    let downgraded = |home| moved(home).fault(Kind::Build, "o2", 2..4);
+    downgraded("o2").breaks(&[]);
+    downgraded("o3").breaks(&[Rule::AudioBehind]);
+    downgraded("o2").fault(Kind::Build, "o2", 6..8).breaks(&[Rule::AudioBehind]);
+}
+
+#[test]
+fn falling_sequence_is_excused_only_in_a_cluster_of_the_release() {
+    let fell = || correct().with(50, Event::SequenceFell { edge: "e1" });
+    fell().breaks(&[Rule::SequenceFell]);
+    History { has_release: true, ..fell() }.breaks(&[]);
 }
 
 #[test]
