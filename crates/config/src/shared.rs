@@ -25,6 +25,8 @@ pub const LEDGER_NODE: &str = "events.node";
 /// The key of the ledger's engine.
 pub const LEDGER_ENGINE: &str = "events.store";
 
+/// The key that chooses the behaviour of a release.
+pub const COMPAT_RELEASE: &str = "compat.release";
 /// The key that limits nodes to what their roles need.
 pub const ROLE_LIMITS: &str = "cluster.role_limits";
 
@@ -70,7 +72,7 @@ pub const KEYS: &[Key] = {
         key("auth.allow_guests", Settable, edge, |c| c.auth.allow_guests.to_string()),
         key("room.open_gifts", Settable, origin, |c| c.room.open_gifts.to_string()),
         key(
-            "compat.release",
+            COMPAT_RELEASE,
             Settable,
             |_| true,
             |c| c.compat.release.chosen().map_or("auto".to_owned(), |release| release.to_string()),

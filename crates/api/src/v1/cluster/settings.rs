@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cluster::facts::{Facts, RESTORE, Restore, Setting, Source};
-use config::shared::{KEYS, Key, ROLE_LIMITS};
+use config::shared::{COMPAT_RELEASE, KEYS, Key, ROLE_LIMITS};
 use credentials::settings::Distributor;
 use http::HeaderMap;
 use wire::control::{ReportGroup, Roles};
@@ -70,6 +70,11 @@ async fn set_cluster_config(
     if values.iter().any(|(key, value)| key.name == ROLE_LIMITS && value == "true") {
         check_role_limits(&state, &facts)?;
     }
+    // Nodes of 0.2.0 would neither apply it nor show it after a rollback.
+    let is_unlike_0_2 = |value: &str| !["auto", "0.2"].contains(&value);
+    if values.iter().any(|(key, value)| key.name == COMPAT_RELEASE && is_unlike_0_2(value)) {
+        require_upgraded(COMPAT_RELEASE, &facts)?;
+    }
     // Their values may be secrets.
     let (mut changes, mut result) =
         (Vec::from_iter(distributed.iter().map(|it| it.0.clone())), Ok(()));
@@ -102,13 +107,18 @@ async fn set_cluster_config(
     })
 }
 
+fn require_upgraded(key: &str, facts: &Facts) -> ApiResult<()> {
+    if facts.is_upgraded() {
+        return Ok(());
+    }
+    let why = format!("{key} requires: tidewater cluster upgrade finish");
+    Err(Problem::new(http::StatusCode::CONFLICT, why).with_code("upgrade_not_finished"))
+}
+
 /// Refuses limits by role that a node would ignore, or that would close the ledger.
 fn check_role_limits(state: &AdminState, facts: &Facts) -> ApiResult<()> {
     let conflict = |why: String| Problem::new(http::StatusCode::CONFLICT, why);
-    if !facts.is_upgraded() {
-        let why = format!("{ROLE_LIMITS} requires: tidewater cluster upgrade finish");
-        return Err(conflict(why).with_code("upgrade_not_finished"));
-    }
+    require_upgraded(ROLE_LIMITS, facts)?;
     let holder = super::ledger::record(facts).and_then(|record| record.holder().cloned());
     let table = state.client.nodes().borrow().clone();
     let row = holder.and_then(|holder| table.get(&holder));
