@@ -315,6 +315,7 @@ impl Config {
         let changes = self.changes_from(running).into_iter().filter(|change| !change.applied);
         changes
             .map(|change| change.key)
+            .filter(|key| !sharing::is_unread(running, key))
             .filter(|key| self.has_distributed(key) || running.has_distributed(key))
             .filter(|key| content(self, *key).is_none_or(|new| Some(new) != content(running, *key)))
             .collect()
@@ -369,6 +370,28 @@ mod tests {
             config.keys_to_restart_for(&before),
             ["http.trusted_proxies", "route.steering", "room.filter"]
         );
+    }
+
+    #[test]
+    fn settings_for_phones_concern_only_edges() {
+        let values = values(&[
+            ("http.congestion_control", text("bbr")),
+            ("pages.protocol", text("auto")),
+            ("room.max_guests_per_address", text("5000")),
+        ]);
+        for (role, restart_keys) in [("origin", 0), ("edge", values.len())] {
+            let folder = tempfile::tempdir().unwrap();
+            let lines = format!("node.roles = ['control', '{role}']");
+            let (sources, store) = node(folder.path(), &lines);
+            store.write(1, &values).unwrap();
+            let mut running = Config::load(&sources).unwrap();
+            let next = store.check(&sources, 1).unwrap();
+            assert_eq!(next.keys_to_restart_for(&running).len(), restart_keys, "{role}");
+            running.cluster.managed = true;
+            let compared = sharing::compared(&running);
+            let compared = compared.iter().filter(|(key, _)| values.contains_key(*key));
+            assert_eq!(compared.count(), restart_keys, "{role}");
+        }
     }
 
     #[test]

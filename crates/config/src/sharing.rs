@@ -76,6 +76,10 @@ const RECIPIENTS: &[(&str, Roles)] = &[
     ("log.", ALL),
 ];
 
+/// Starts of keys that need a restart, and that only edges read although other nodes get them.
+const READ_BY_EDGES: [&str; 4] =
+    ["http.congestion_control", "http.flv_max_flush", "room.max_guests_per_address", "pages."];
+
 /// Files that change or are large, and that each machine therefore needs its own of.
 const NOT_COPIED: [&str; 3] = ["http.tls.cert", "rtmp.tls.cert", "analytics.mmdb"];
 
@@ -129,6 +133,7 @@ pub fn compared(config: &Config) -> Vec<(&'static str, Option<Vec<u8>>)> {
     let is_compared = |key: &str| match config.cluster.managed {
         true => {
             recipients(key).0 & roles.0 != 0
+                && !is_unread(config, key)
                 && !OWN.iter().any(|own| key.starts_with(own) || key.ends_with(own))
                 && !(key == "public.host" && has_own_host)
                 && Key::named(key).is_none()
@@ -146,6 +151,11 @@ pub fn compared(config: &Config) -> Vec<(&'static str, Option<Vec<u8>>)> {
     };
     let entries = config.entries().into_iter().filter(|entry| is_compared(entry.key));
     entries.map(|entry| (entry.key, value(&entry))).collect()
+}
+
+/// Whether the running node is known not to read `key`.
+pub(super) fn is_unread(config: &Config, key: &str) -> bool {
+    !config.has(Role::Edge) && READ_BY_EDGES.iter().any(|start| key.starts_with(start))
 }
 
 pub(super) fn recipients(key: &str) -> Roles {
