@@ -41,7 +41,7 @@ async fn webhook_that_is_set_once_decides_at_every_origin() -> Result<()> {
     n1.refuses(&format!("{SET} {private}"), "hooks.allow_private=true").await?;
     let all = format!("{hook} hooks.secret_file=secret room.filter=words room.shop_key={shop_key}");
     let (is_ok, out, progress) = n1.attempt(&format!("{SET} {all}")).await?;
-    ensure!(is_ok && progress.contains("restart: e3, n1, o2"), "{progress}");
+    ensure!(is_ok && progress.contains("restart: e3, o2, n1"), "{progress}");
     n1.has_error("settings o2: restart needed for room.filter, hooks.").await?;
     let shown = out + &n1.run("tidewater cluster config get").await? + &n1.log().lines().concat();
     ensure!(shown.contains(&backend.to_string()) && !shown.contains(&secret), "{shown}");
@@ -52,7 +52,7 @@ async fn webhook_that_is_set_once_decides_at_every_origin() -> Result<()> {
     );
     Publisher::connect(o2.at(1935), "live", "before").await?;
 
-    ensure!(n1.run("tidewater cluster restart").await?.contains("restarted e3, n1, o2"));
+    ensure!(n1.run("tidewater cluster restart").await?.contains("restarted e3, o2, n1"));
     for origin in [&n1, &o2] {
         ensure!(Publisher::connect(origin.at(1935), "live", "denied").await.is_err());
     }

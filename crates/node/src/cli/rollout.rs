@@ -37,7 +37,7 @@ impl Rollout<'_> {
         for down in &checkup.missing {
             eprintln!("{} is down; it gets the settings when it returns", down.node);
         }
-        match pending(checkup) {
+        match self.in_order(checkup)? {
             nodes if restart => self.restart(nodes).map(drop),
             nodes if nodes.is_empty() => Ok(()),
             nodes => {
@@ -51,7 +51,19 @@ impl Rollout<'_> {
 
     /// The nodes that must restart for their settings.
     pub(super) fn pending(&self) -> anyhow::Result<Vec<String>> {
-        Ok(pending(self.client()?.get(CHECKUP)?))
+        self.in_order(self.client()?.get(CHECKUP)?)
+    }
+
+    /// The nodes of `checkup` that must restart: edges first, then origins, and the leader last.
+    fn in_order(&self, checkup: Checkup) -> anyhow::Result<Vec<String>> {
+        let Cluster { leader, nodes: rows, .. } = self.client()?.get("/api/v1/cluster")?;
+        let has = |node: &String, role: &str| {
+            rows.iter().any(|row| row.id == *node && row.roles.iter().any(|it| it == role))
+        };
+        let pending = checkup.nodes.into_iter().filter(|node| !node.restart_keys.is_empty());
+        let mut nodes = Vec::from_iter(pending.map(|node| node.node));
+        nodes.sort_by_key(|node| (leader.as_ref() == Some(node), has(node, "origin")));
+        Ok(nodes)
     }
 
     /// Restarts each node once the one before it is ready again. Returns `nodes`.
@@ -140,9 +152,4 @@ impl Rollout<'_> {
     fn client(&self) -> anyhow::Result<Client> {
         Client::new(self.ask, self.sources.clone())
     }
-}
-
-fn pending(checkup: Checkup) -> Vec<String> {
-    let nodes = checkup.nodes.into_iter().filter(|node| !node.restart_keys.is_empty());
-    nodes.map(|node| node.node).collect()
 }
