@@ -207,7 +207,8 @@ pub(crate) fn upgraded() -> (String, String) {
 }
 
 /// The reason that a node of an older release is given after the upgrade is finished.
-pub(crate) fn too_old(node: &NodeId) -> String {
+#[must_use]
+pub fn too_old(node: &NodeId) -> String {
     format!(
         "{node} runs an older release, and this cluster has finished its upgrade to {}; upgrade {node}",
         env!("CARGO_PKG_VERSION")

@@ -20,7 +20,7 @@ mod stats;
 pub(crate) mod transport;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError, RwLock, Weak},
     time::{Duration, SystemTime},
@@ -267,6 +267,14 @@ impl Endpoint {
     #[must_use]
     pub fn link_stats(&self) -> Vec<LinkStats> {
         self.inner.shared.peers.stats()
+    }
+
+    /// The connected nodes whose wire version is too old to be served.
+    #[must_use]
+    pub fn outdated_peers(&self) -> BTreeSet<NodeId> {
+        let mut peers = self.inner.shared.peers.all();
+        peers.retain(|peer| !self.membership().admits(peer.version()));
+        peers.iter().map(|peer| peer.node().clone()).collect()
     }
 
     /// Bytes that each node has sent to it on their current connections.

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use testkit::member::{Closed, Member};
 use testkit::process::{self, Tidewater};
@@ -198,6 +199,9 @@ impl Cluster {
         let (code, _, error) = self.places[0].command(&set).await?;
         let waits = code == Some(1) && error.contains("cluster upgrade finish");
         ensure!(if self.release == "0.1" { waits } else { code == Some(0) }, "{code:?} {error}");
+        let (_, _, error) =
+            self.places[0].command(&["cluster", "config", "set", "compat.release=0.3"]).await?;
+        ensure!(error.contains("cluster upgrade finish"), "a rollback would hide it: {error}");
         let finish = async || self.places[0].json(&["cluster", "upgrade", "finish"]).await.ok();
         eventually("the upgrade is finished", finish).await?;
         self.places[0].json(&set).await?;
@@ -220,6 +224,20 @@ impl Cluster {
             };
             older.log().says(&["runs an older release", reason]).await?;
             ensure!(http::get(self.places[at].at(8081), "/readyz").await?.status == 503);
+            if self.places[at].id.starts_with('e') {
+                let warning = format!("{} runs an older release", self.places[at].id);
+                let names_it = async |voter: &Place| {
+                    let response = http::get(voter.at(8081), "/readyz").await;
+                    response.is_ok_and(|it| it.text().contains(&warning))
+                };
+                let any = async || {
+                    join_all(self.places[..3].iter().map(&names_it))
+                        .await
+                        .into_iter()
+                        .find(|it| *it)
+                };
+                eventually("a voter names the edge", any).await?;
+            }
             if has_ledger {
                 let until = Instant::now() + Duration::from_secs(10);
                 while Instant::now() < until {

@@ -73,6 +73,11 @@ async fn edge_joins_another_cluster_only_after_forgetting_its_own() -> Result<()
     let id = id_at(&cluster, "o1").await?;
     cluster.stop("e1").await?;
     cluster.stop("o1").await?;
+    cluster.spawn("e1")?;
+    cluster.shows("e1", "/readyz", "has not joined the cluster yet").await?;
+    let waiting = http::get(cluster.place("e1").at(8081), "/readyz").await?.text();
+    ensure!(!waiting.contains("forget"), "its own cluster may return: {waiting}");
+    cluster.kill("e1").await?;
     fs::remove_dir_all(cluster.place("o1").data())?;
     cluster.start(&["o1"]).await?;
     cluster.spawn("e1")?;

@@ -98,7 +98,8 @@ fn of_node(node: &Node) -> Vec<Finding> {
     }
     if node.state == "down" {
         let remedy = format!(
-            "start it, and open UDP between {} and every control node; {if_gone}",
+            "start it with the cluster's release, and open UDP between {} and every control node; \
+             {if_gone}",
             node.address
         );
         let status = if is_scaled { Status::Warning } else { Status::Error };

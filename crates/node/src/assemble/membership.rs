@@ -9,7 +9,10 @@ use cluster::{
 };
 use tokio_util::task::AbortOnDropHandle;
 use wire::control::{NodeSpec, NodeState, Roles};
-use wire::{Endpoint, Links, NodeId, endpoint::KnownRoles};
+use wire::{
+    Endpoint, Links, NodeId,
+    endpoint::{KnownRoles, Membership},
+};
 
 use super::Plan;
 use crate::{
@@ -127,7 +130,7 @@ pub(super) fn add_conditions(
 ) {
     let (known, registration, id) = (client.facts(), client.registration(), plan.id.clone());
     let (endpoint, health) = (endpoint.clone(), control.map(Control::health));
-    let (stranger, own) = (endpoint.clone(), client.clone());
+    let (stranger, refusing, own) = (endpoint.clone(), endpoint.clone(), client.clone());
     facts.add_condition(Box::new(move || {
         let membership = endpoint.membership();
         let lineage =
@@ -149,15 +152,20 @@ pub(super) fn add_conditions(
                  tidewater cluster reset --id {lineage}"
             )),
             Some(_) => None,
-            None => Some(format!(
-                "{id} can only join the cluster {lineage}; to move it to another, stop it and run \
-                 tidewater cluster forget"
-            )),
+            None => own.unreachable_control_nodes()?.contains(Membership::WRONG_CLUSTER).then(|| {
+                format!(
+                    "{id} can only join the cluster {lineage}; to move it to another, stop it and \
+                     run tidewater cluster forget"
+                )
+            }),
         }
     }));
     facts.add_warning(Box::new(move || {
         let (node, lineage) = stranger.membership().stranger()?;
         Some(format!("{node} has connected, but belongs to another cluster, {lineage}"))
+    }));
+    facts.add_warnings(Box::new(move || {
+        refusing.outdated_peers().iter().map(cluster::facts::too_old).collect()
     }));
     // After a disk loss, a managed node joins again and gets the current list.
     let listed = plan.control.iter().map(|node| node.id.clone());
@@ -168,6 +176,8 @@ pub(super) fn add_conditions(
 
 fn warnings(client: &Client, id: &NodeId, listed: Option<&[NodeId]>) -> Vec<String> {
     let mut warnings: Vec<_> = client.faults().into_iter().map(|(_, fault)| fault).collect();
+    // The mark of an orderly stop has no text.
+    warnings.retain(|fault| !fault.is_empty());
     let differences = client.differences();
     if !differences.is_empty() {
         let keys = differences.join(", ");

@@ -29,6 +29,9 @@ struct State {
 }
 
 impl Membership {
+    /// Start of the reason that a peer of another lineage is given, by every release.
+    pub const WRONG_CLUSTER: &str = "this node belongs to cluster";
+
     /// The lineage of this node's cluster, once it is known.
     pub fn lineage(&self) -> Option<ClusterId> {
         self.state().lineage
@@ -76,7 +79,7 @@ impl Membership {
         }
         state.stranger = Some((hello.node.clone(), theirs, Instant::now()));
         let Some(ours) = ours else { return Ok(()) };
-        let reason = format!("this node belongs to cluster {ours}, {} to {theirs}", hello.node);
+        let reason = format!("{} {ours}, {} to {theirs}", Self::WRONG_CLUSTER, hello.node);
         Err(Error::Refused { code: CloseCode::WrongCluster, reason })
     }
 

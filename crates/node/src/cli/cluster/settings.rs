@@ -45,7 +45,7 @@ pub(in crate::cli) enum Command {
         #[command(flatten)]
         ask: Ask,
     },
-    /// Let each node's configuration file decide these keys again
+    /// Let each node's configuration file decide these distributed keys again
     Unset {
         /// Keys, such as hooks.url
         #[arg(value_name = "KEY", required = true)]
