@@ -133,7 +133,6 @@ pub fn compared(config: &Config) -> Vec<(&'static str, Option<Vec<u8>>)> {
     let is_compared = |key: &str| match config.cluster.managed {
         true => {
             recipients(key).0 & roles.0 != 0
-                && !is_unread(config, key)
                 && !OWN.iter().any(|own| key.starts_with(own) || key.ends_with(own))
                 && !(key == "public.host" && has_own_host)
                 && Key::named(key).is_none()
@@ -150,6 +149,7 @@ pub fn compared(config: &Config) -> Vec<(&'static str, Option<Vec<u8>>)> {
         }),
     };
     let entries = config.entries().into_iter().filter(|entry| is_compared(entry.key));
+    let entries = entries.filter(|entry| !is_unread(config, entry.key));
     entries.map(|entry| (entry.key, value(&entry))).collect()
 }
 
