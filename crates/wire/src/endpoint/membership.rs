@@ -29,7 +29,7 @@ struct State {
 }
 
 impl Membership {
-    /// Start of the reason that a peer of another lineage is given, by every release.
+    /// Start of the reason that a peer of another lineage is given. Nodes of 0.2.0 send the same words.
     pub const WRONG_CLUSTER: &str = "this node belongs to cluster";
 
     /// The lineage of this node's cluster, once it is known.
