@@ -173,6 +173,11 @@ pub trait Fetch: Send + Sync + 'static {
     /// Asks the home for the missing bytes of a listed segment and puts them into the feed. Returns
     /// whether they are there now. At most one runs per segment.
     fn fetch(&self, epoch: Epoch, msn: Msn) -> BoxFuture<'static, bool>;
+
+    /// Time by which retransmissions may delay the bytes of live media behind their manifest entry.
+    fn allowance(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// Reasons why a room is unavailable.
@@ -416,6 +421,12 @@ impl Room {
             () = tokio::time::sleep_until(deadline) => Err(Missed::TimedOut),
             () = shutdown => Err(Missed::TimedOut),
         }
+    }
+
+    /// Time for which the missing bytes of a segment may still be on their way as live media.
+    pub(crate) fn allowance(&self, msn: Msn) -> Duration {
+        let is_live = msn >= self.feed().manifest().head().msn;
+        if is_live { self.subscription.fetch.allowance() } else { Duration::ZERO }
     }
 
     /// Has the source get a segment's bytes again unless that is being done, and waits for the end of

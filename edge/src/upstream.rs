@@ -123,6 +123,8 @@ struct Slot {
     /// Set while upstream is lost or has suspended the room: other edges are not served from here then.
     is_cut_off: watch::Sender<bool>,
     is_on_detour: AtomicBool,
+    /// Time that retransmissions may take on the subscription's path.
+    allowance_ms: AtomicU64,
     viewers: watch::Sender<Vec<Count>>,
     /// The room's home, as placement said last.
     home: Mutex<Option<Target>>,
@@ -344,6 +346,7 @@ impl Upstreams {
                     is_cut_off: watch::Sender::new(false),
                     moves: watch::Sender::new(None),
                     is_on_detour: AtomicBool::new(false),
+                    allowance_ms: AtomicU64::new(0),
                     viewers: watch::Sender::new(Vec::new()),
                     home: Mutex::new(None),
                     links: self.inner.links.clone(),

@@ -26,7 +26,7 @@ use media::manifest::{Epoch, Manifest, Msn, PartNumber, Status};
 use media::playlist::query;
 use media::playlist::reload::BadQuery;
 use media::ts;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::http::reply::{self, ONE_SECOND, PRIVATE, Reply};
 use crate::http::{Aliased, App, Caller, accept};
@@ -321,28 +321,28 @@ impl Request<'_> {
             matches!(decided, Ok(_) | Err(Missing::Starved | Missing::File(Absent::Gone)))
         };
         let look = |_: &Arc<Manifest>| Some(decide()).filter(is_final);
-        let now = Instant::now();
-        let long = now + Duration::from_secs(3 * target_s(&self.room.feed().manifest()));
+        let long = Instant::now() + Duration::from_secs(3 * target_s(&self.room.feed().manifest()));
         let waited = match decide() {
             Err(Missing::File(Absent::Ahead)) => self.catch_up(epoch, look).await,
             Err(Missing::Next) => self.room.wait_for(long, look).await,
-            Err(Missing::File(Absent::Pending(msn))) => {
-                match self.room.wait_for(now + FETCH_AFTER, look).await {
-                    Err(Missed::TimedOut) => {
-                        match self.room.hold(long, self.room.fetch(epoch, msn)).await {
-                            Ok(true) => {
-                                self.room.wait_for(Instant::now() + FETCH_AFTER, look).await
-                            }
-                            Ok(false) => self.room.wait_for(long, look).await,
-                            Err(missed) => Err(missed),
-                        }
-                    }
-                    waited => waited,
-                }
-            }
+            // A fetch is of the whole segment and yields to live media, so the file often arrives before its end.
+            Err(Missing::File(Absent::Pending(msn))) => tokio::select! {
+                biased;
+                waited = self.room.wait_for(long, look) => waited,
+                () = self.refetch(epoch, msn) => Err(Missed::TimedOut),
+            },
             decided => Ok(decided),
         };
         Ok(in_time(waited)?.unwrap_or_else(decide))
+    }
+
+    /// Fetches a segment whose bytes are overdue. Returns when nothing more is to be expected of that.
+    async fn refetch(&self, epoch: Epoch, msn: Msn) {
+        sleep(FETCH_AFTER + self.room.allowance(msn)).await;
+        if !self.room.fetch(epoch, msn).await {
+            return std::future::pending().await;
+        }
+        sleep(FETCH_AFTER).await;
     }
 
     /// Waits until the room has a media playlist; returns the response if it never will.

@@ -1,6 +1,7 @@
 //! Fetches of the bytes of one segment, when the stream that carried them was lost.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -48,6 +49,10 @@ impl Fetch for Fetcher {
                 Err(_) => false,
             }
         })
+    }
+
+    fn allowance(&self) -> Duration {
+        Duration::from_millis(self.slot.allowance_ms.load(Ordering::Relaxed))
     }
 }
 

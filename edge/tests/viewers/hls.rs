@@ -387,6 +387,41 @@ async fn lost_bytes_are_fetched_once() {
 }
 
 #[tokio::test]
+async fn late_part_is_sent_without_waiting_for_its_fetch() {
+    let house = House::open();
+    let mut reel = Reel::running(2);
+    house.source.put(demo(), reel.feed.clone());
+    house.client.get(MAIN).await;
+    let fetcher = &house.source.fetcher;
+    fetcher.is_stuck.store(true, Ordering::SeqCst);
+    let path = format!("/live/demo/main/p7-{}.m4s", reel.next_part());
+    let late = reel.say_part();
+    let waiter = under_way!(house, path);
+    eventually("the fetch has begun", || fetcher.fetches.load(Ordering::SeqCst) == 1).await;
+    reel.deliver(&late);
+    // After three target durations, the end of the hold would find the part too.
+    let response = tokio::time::timeout(Duration::from_secs(4), waiter).await;
+    assert_eq!(response.expect("the part ends the hold").unwrap().status, StatusCode::OK);
+}
+
+#[tokio::test]
+async fn live_part_is_not_fetched_while_it_may_be_retransmitted() {
+    let house = House::open();
+    let mut reel = Reel::running(2);
+    house.source.put(demo(), reel.feed.clone());
+    house.client.get(MAIN).await;
+    let fetcher = &house.source.fetcher;
+    *fetcher.allowance.lock() = Duration::from_secs(60);
+    let path = format!("/live/demo/main/p7-{}.m4s", reel.next_part());
+    let late = reel.say_part();
+    let waiter = under_way!(house, path);
+    tokio::time::sleep(Duration::from_millis(750)).await;
+    reel.deliver(&late);
+    assert_eq!(soon(waiter).await.unwrap().status, StatusCode::OK);
+    assert_eq!(fetcher.fetches.load(Ordering::SeqCst), 0);
+}
+
+#[tokio::test]
 async fn first_requests_are_held_until_there_is_a_playlist() {
     let house = House::open();
     let mut reel = Reel::new();

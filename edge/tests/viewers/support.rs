@@ -5,7 +5,7 @@ pub(crate) mod reel;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use edge::room::{Fetch, OpenError, RoomState, RoomSummary, Source, Subscription};
@@ -203,6 +203,9 @@ type OnFetch = Box<dyn Fn(Epoch, Msn) -> bool + Send>;
 #[derive(Default)]
 pub(crate) struct TestFetch {
     pub(crate) fetches: AtomicUsize,
+    /// Fetches never end, as on a link without spare capacity.
+    pub(crate) is_stuck: AtomicBool,
+    pub(crate) allowance: Mutex<Duration>,
     on_fetch: Mutex<Option<OnFetch>>,
 }
 
@@ -216,6 +219,13 @@ impl Fetch for TestFetch {
     fn fetch(&self, epoch: Epoch, msn: Msn) -> BoxFuture<'static, bool> {
         self.fetches.fetch_add(1, Ordering::SeqCst);
         let got = self.on_fetch.lock().as_ref().is_some_and(|does| does(epoch, msn));
+        if self.is_stuck.load(Ordering::SeqCst) {
+            return Box::pin(std::future::pending());
+        }
         Box::pin(async move { got })
+    }
+
+    fn allowance(&self) -> Duration {
+        *self.allowance.lock()
     }
 }

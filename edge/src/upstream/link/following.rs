@@ -59,8 +59,10 @@ impl Link<'_> {
         let mut current = Following::new(session, self.slot);
         let mut listeners = self.slot.opus.listeners();
         loop {
-            let allowance_ms = current.session.allowance().as_millis();
-            self.receiver.set_allowance(u64::try_from(allowance_ms).unwrap_or_default());
+            let allowance_ms =
+                u64::try_from(current.session.allowance().as_millis()).unwrap_or_default();
+            self.receiver.set_allowance(allowance_ms);
+            self.slot.allowance_ms.store(allowance_ms, Ordering::Relaxed);
             let (relay, deadline) = (current.session.relay.clone(), self.deadline());
             let is_detour = matches!(current.session.route, Route::Detour(_));
             self.slot.is_on_detour.store(is_detour, Ordering::Relaxed);
