@@ -151,14 +151,16 @@ impl Handoff {
         };
         let home = &successor.home;
         if let Ok(Some(())) = self.links.within(home, LIVE_OFFER_TIMEOUT, offered).await {
+            info!(room = %room.id(), successor = %home, "next home prepares to take over");
             room.announce(Move::Ready(home.clone(), successor.home_addr));
             sleep(TAKEOVER_TIMEOUT + self.links.patience(home, Duration::ZERO) * 2).await;
         }
         info!(room = %room.id(), successor = %home, "room moves with a pause");
     }
 
-    /// Offers until a home accepts. None if the room comes back here: what is left of it is not offered to
-    /// this node itself.
+    /// Offers until a home accepts; none if that home takes no such offer.
+    ///
+    /// Never returns if the room comes back here, so that it stays kept: the home in between may still ask for it.
     async fn offer(&self, room: &Room, resume: Resume, mut watch: RoomWatch) -> Option<NodeId> {
         loop {
             let placed = watch.current().and_then(|location| location.placement);
@@ -167,7 +169,7 @@ impl Handoff {
                 continue;
             };
             if successor.home == self.node {
-                return None;
+                return std::future::pending().await;
             }
             let asked = self.ask(&successor, OFFER, resume);
             match self.links.within(&successor.home, ACCEPT_TIMEOUT, asked).await {

@@ -5,11 +5,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
+use testkit::publisher::Publisher;
 use testkit::{eventually, http};
 use tokio::time::sleep;
 
 use crate::fixtures::browser::stock_player;
-use crate::fixtures::crowd::{Crowd, room, settle_at};
+use crate::fixtures::crowd::{Crowd, keep_pushing, room, settle_at};
+use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::sites::{Show, Sites, watch_during};
 
 /// Time for which viewers are watched after a move begins.
@@ -159,6 +161,31 @@ async fn room_that_moves_again_at_once_keeps_its_stream() -> Result<()> {
         watch_during(&mut shows, moves).await.with_context(|| format!("to {homes:?}"))?;
     }
     Ok(())
+}
+
+/// The home in between waits for a frozen edge, and asks for the stream after the room has returned. An edge may lack the
+/// last parts then, and other edges would have to take them back.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn home_keeps_the_stream_of_a_room_that_returns() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1", "e2"]).await?;
+    let nodes = try_join_all(places.iter().map(Place::start)).await?;
+    let _pushing = keep_pushing(Publisher::connect(places[0].at(1935), "live", "a").await?);
+    let mut crowd = Crowd::gather(&[places[3].at(8080)], "live/a").await?;
+    let _at_frozen_edge = Crowd::gather(&[places[4].at(8080)], "live/a").await?;
+    settle_at(&places[0], "live/a").await?;
+    crowd.watch(2).await?;
+
+    nodes[4].signal("STOP").await?;
+    places[1].json(&["room", "place", "live/a", "o2"]).await?;
+    nodes[0].log().says(&["next home prepares to take over"]).await?;
+    places[2].json(&["room", "place", "live/a", "o1"]).await?;
+    nodes[1].log().says(&["stream taken over"]).await?;
+    nodes[4].signal("CONT").await?;
+    ensure!(nodes[1].log().has(&["stream taken over", r#""donor":"o1""#]), "an edge has donated");
+    crowd.watch(3).await?;
+    crowd.saw_no_seam(0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
