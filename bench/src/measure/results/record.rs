@@ -1,5 +1,7 @@
 //! The result of one measurement: each figure's runs and median, and the set-up that they come from.
 
+use std::collections::HashSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Setup;
@@ -40,7 +42,10 @@ impl Record {
             !figures.is_empty() && (is_doubtful || problems.is_empty())
         });
         let runs: Vec<&[Figure]> = kept.map(|(figures, _)| &figures[..]).collect();
-        let middle = median_run(&runs, "").unwrap_or_default();
+        // A figure may be missing in some runs, such as the ratio to a lower bound.
+        let mut names = HashSet::new();
+        let figures = median_run(&runs, "").into_iter().chain(runs.iter().copied()).flatten();
+        let figures = figures.filter(|it| it.value.is_finite() && names.insert(&it.name));
         let row = |figure: &Figure| {
             let same = || {
                 runs.iter()
@@ -68,7 +73,7 @@ impl Record {
             is_doubtful,
             discarded: all.len() - runs.len(),
             load: process::load().unwrap_or_default(),
-            rows: middle.iter().filter(|figure| figure.value.is_finite()).map(row).collect(),
+            rows: figures.map(row).collect(),
             setup,
         }
     }

@@ -71,6 +71,16 @@ fn each_search_has_its_own_median_run() {
 }
 
 #[test]
+fn figure_that_the_median_run_lacks_is_kept() {
+    let mut runs =
+        [1153.0, 1180.0, 781.0].map(|it| (vec![figure("viewers", it, "", None)], vec![]));
+    runs[1].0.extend(sound(2.0).0);
+    runs[2].0.extend(sound(3.0).0);
+    let medians = record("production", "a", &runs).rows.into_iter().map(|row| short(row.median));
+    assert_eq!(Vec::from_iter(medians), ["1153", "2.5"]);
+}
+
+#[test]
 fn committed_pages_match_their_records() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("RESULTS.md");
     for (path, text) in Results::read(&page).unwrap().files(&page).unwrap() {
