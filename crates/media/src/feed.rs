@@ -425,7 +425,8 @@ impl Feed {
     #[must_use]
     pub fn cursor(&self, start: Start) -> Option<Cursor> {
         let state = self.shared.state.read();
-        state.store.cursor(start).filter(|_| !state.is_starved)
+        let backfilled = state.pending.front().map_or(Msn(u64::MAX), |it| it.incomplete_before);
+        state.store.cursor(start, backfilled).filter(|_| !state.is_starved)
     }
 
     /// Reads what came since the cursor was last here, at most `max_frames`, and moves it on.

@@ -382,14 +382,18 @@ impl Store {
         })
     }
 
-    pub(super) fn cursor(&self, start: Start) -> Option<Cursor> {
+    /// The segments after `backfilled` arrive as live media: in order, and at least in real time.
+    pub(super) fn cursor(&self, start: Start, backfilled: Msn) -> Option<Cursor> {
         match start {
             Start::LatestKey => {
+                let mut has_later_frames = false;
                 for (i, segment) in self.segments.iter().enumerate().rev() {
-                    // A key frame further back is of use only if every frame after it is here.
-                    if i + 1 < self.segments.len() && !segment.is_whole() {
+                    // A key frame further back is of use only if every frame after it is here, or is next to arrive.
+                    let is_arriving = segment.open.msn > backfilled && !has_later_frames;
+                    if i + 1 < self.segments.len() && !segment.is_whole() && !is_arriving {
                         return None;
                     }
+                    has_later_frames |= !segment.frames.is_empty();
                     if let Some(index) = segment.last_start() {
                         return Some(Cursor::at(segment.open.msn, index));
                     }

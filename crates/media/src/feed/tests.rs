@@ -289,6 +289,23 @@ fn cursor_starts_at_the_newest_key_frame() {
 }
 
 #[test]
+fn cursor_starts_in_a_late_live_segment_but_not_in_backfill() {
+    let (home, edge) = (feed(), feed());
+    (10..=12).for_each(|msn| say_segment(&home, msn));
+    let (dump, mut log) = home.attach();
+    edge.apply(dump).unwrap();
+    (13..=14).for_each(|msn| say_segment(&home, msn));
+    for batch in home.batches_since(&mut log).unwrap() {
+        edge.apply(batch.to_vec()).unwrap();
+    }
+    let start_after_key_frame_of = |msn| {
+        edge.push(Msn(msn), 0, home.segment_frames(Msn(msn), 0).unwrap().frames.remove(0)).unwrap();
+        edge.cursor(Start::LatestKey).map(|cursor| cursor.msn.0)
+    };
+    assert_eq!([11, 12, 13].map(start_after_key_frame_of), [None, Some(12), Some(13)]);
+}
+
+#[test]
 fn gaps_are_rejected() {
     let feed = feed();
     assert!(!feed.push(Msn(10), 0, frame(0, true)).unwrap(), "not open yet");
