@@ -23,8 +23,12 @@ const FITTING_DEADLINE: Duration = Duration::from_millis(1600);
 const LEADING_DEADLINE: Duration = Duration::from_secs(3);
 /// Time for which a flow remains leading after the flows behind it were suspended.
 const LEADING_MEMORY: Duration = Duration::from_millis(2500);
-/// Lateness at which a flow is suspended without congestion, as on a link that is starting or returns from an outage.
+/// Lateness at which a flow is suspended without congestion, as on a link that returns from an outage.
 const LONG_DEADLINE: Duration = Duration::from_secs(4);
+/// Percent of its last level at which the capacity counts as grown. BBR ends its startup by the same rule.
+const GROWN_PERCENT: u64 = 125;
+/// Time after which that level follows the capacity down.
+const LEVEL_LIFE: Duration = Duration::from_secs(10);
 /// Time for which a link counts as congested after it last was.
 const CONGESTION_MEMORY: Duration = Duration::from_secs(2);
 /// Percent of the capacity that live flows may fill with media; packet headers take the rest.
@@ -90,6 +94,9 @@ pub(super) struct Scheduler<T> {
     arrivals: u64,
     next_probe: Option<Instant>,
     ticked_at: Option<Instant>,
+    /// The capacity when it last grew, and that time.
+    level: Option<u64>,
+    grown_at: Option<Instant>,
     lateness: Duration,
     skipped: Duration,
 }
@@ -125,6 +132,8 @@ impl<T> Scheduler<T> {
             arrivals: 0,
             next_probe: None,
             ticked_at: None,
+            level: None,
+            grown_at: None,
             lateness: Duration::ZERO,
             skipped: Duration::ZERO,
         }
@@ -220,7 +229,8 @@ impl<T> Scheduler<T> {
         self.skipped += passed * u32::try_from(self.suspended()).unwrap_or(u32::MAX);
         let first = self.fit(now, capacity);
         let is_congested = congested_at.is_some_and(|at| now < at + CONGESTION_MEMORY);
-        let late = self.late_flows(now, first, is_congested);
+        let settled = self.time_without_growth(now, capacity);
+        let late = self.late_flows(now, first, is_congested, settled);
         let mut changes: Vec<_> = late.into_iter().map(|id| (id, FlowState::Suspended)).collect();
         if changes.is_empty() {
             changes = self.probe(now);
@@ -260,12 +270,26 @@ impl<T> Scheduler<T> {
         ranked.iter().find(|(_, flow)| flow.fits).or(ranked.first()).map(|(id, _)| **id)
     }
 
-    /// The flows that have missed their deadline. Notes those that are behind.
+    /// Time since `capacity` last grew. While a congestion window opens, the link is not known to lack anything.
+    fn time_without_growth(&mut self, now: Instant, capacity: u64) -> Duration {
+        let level = self.level.get_or_insert(capacity);
+        if capacity * 100 > *level * GROWN_PERCENT {
+            (*level, self.grown_at) = (capacity, Some(now));
+        }
+        let time = self.grown_at.map_or(Duration::MAX, |at| now - at);
+        if time >= LEVEL_LIFE {
+            *level = capacity.min(*level);
+        }
+        time
+    }
+
+    /// The flows that have missed their deadline, which runs for `settled` at most. Notes those that are behind.
     fn late_flows(
         &mut self,
         now: Instant,
         first: Option<FlowId>,
         is_congested: bool,
+        settled: Duration,
     ) -> BTreeSet<FlowId> {
         let mut late = BTreeSet::new();
         self.lateness = Duration::ZERO;
@@ -283,7 +307,11 @@ impl<T> Scheduler<T> {
                 true => FITTING_DEADLINE,
                 false => DEADLINE,
             };
-            if flow.viewers.is_some() && lateness > deadline && late.insert(id) && is_live {
+            if flow.viewers.is_some()
+                && lateness.min(settled) > deadline
+                && late.insert(id)
+                && is_live
+            {
                 self.skipped += lateness;
             }
             if is_live {

@@ -131,3 +131,18 @@ fn most_watched_third_outlasts_a_drop_of_capacity() {
     assert_eq!(suspended(FITTING_DEADLINE, 150), [6], "the estimate has fallen too far");
     assert_eq!(suspended(LEADING_DEADLINE, 150), [7, 8, 9]);
 }
+
+#[test]
+fn deadlines_wait_while_the_capacity_grows() {
+    let mut now = Instant::now();
+    let mut scheduler = waiting(now, &[(Some(9), 50), (Some(1), 5000)]);
+    let mut tick = |after: Duration, capacity| {
+        now += after;
+        scheduler.tick(now, capacity, Some(now))
+    };
+    for capacity in [100, 200, 400, 800, 1600] {
+        assert_eq!(tick(ms(500), capacity), []);
+    }
+    assert_eq!(tick(DEADLINE, 1700), []);
+    assert_eq!(tick(ms(50), 1800), [(2, FlowState::Suspended)]);
+}
