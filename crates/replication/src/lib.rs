@@ -9,6 +9,7 @@
 mod donate;
 pub mod injected_bugs;
 mod opus;
+mod playback;
 mod receiver;
 mod resume;
 mod segment;

@@ -1,18 +1,16 @@
 //! The bytes of one segment on their way to one reader: frame records as they come, until the
 //! segment is whole.
 
-use std::time::Duration;
-
 use media::feed::Feed;
 use media::frame::Frame;
 use media::manifest::Msn;
-use media::track::{TrackId, VIDEO_TIMESCALE};
-use tokio::time::Instant;
+use media::track::TrackId;
 use wire::error::ResetCode;
 use wire::replica::FrameRecord;
 use wire::stream::Sender;
 
 use crate::Error;
+use crate::playback::{Backlog, Playback};
 
 /// The reason with which a sender gives up a segment's stream.
 const GONE: ResetCode = ResetCode::OutOfWindow;
@@ -27,12 +25,23 @@ const GONE: ResetCode = ResetCode::OutOfWindow;
 pub async fn pump(
     feed: &Feed,
     msn: Msn,
+    next: u32,
+    sender: &mut Sender,
+    sent: &(dyn Fn(usize) + Sync),
+) -> Result<(), Error> {
+    pump_on(Playback::default().backlog(msn), feed, msn, next, sender, sent).await
+}
+
+/// The same on a schedule that other segments share.
+pub(crate) async fn pump_on(
+    mut backlog: Backlog,
+    feed: &Feed,
+    msn: Msn,
     mut next: u32,
     sender: &mut Sender,
     sent: &(dyn Fn(usize) + Sync),
 ) -> Result<(), Error> {
     let mut sendable = feed.sendable();
-    let mut playback = Playback::default();
     loop {
         sendable.borrow_and_update();
         let Some(news) = feed.segment_frames(msn, next) else {
@@ -40,7 +49,7 @@ pub async fn pump(
             return Ok(());
         };
         for frame in news.frames {
-            sender.set_due(playback.due(&frame, news.audio_timescale));
+            sender.set_due(backlog.due(&frame, news.audio_timescale).await);
             let record = record(frame);
             let bytes = record.payload.len();
             match sender.write_frame_parts(&[record.header(), record.payload]).await {
@@ -50,6 +59,7 @@ pub async fn pump(
                 }
                 written => written?,
             }
+            backlog.note_sent();
             sent(bytes);
             next += 1;
         }
@@ -57,39 +67,15 @@ pub async fn pump(
             sender.finish();
             return Ok(());
         }
-        if !sendable.has_changed().unwrap_or(false) {
-            playback = Playback::default();
+        if sendable.has_changed().unwrap_or(false) {
+            continue;
         }
+        let playback = backlog.clear();
         if sendable.changed().await.is_err() {
             sender.reset(GONE);
             return Ok(());
         }
-    }
-}
-
-/// Frames that are needed within this time count as needed now: they arrived together, or nearly.
-const DUE_SLACK: Duration = Duration::from_millis(100);
-
-/// Limit for the time by which a frame is ahead, since timestamps may jump.
-const MAX_AHEAD: Duration = Duration::from_secs(60);
-
-/// A viewer that began to play when the sender last had nothing left to send. The time by which a frame misses this
-/// schedule is the time for which viewers have stalled; a backlog that is sent in real time stalls no viewer.
-#[derive(Default)]
-struct Playback {
-    /// Start time, and timestamp at the start.
-    start: Option<(Instant, Duration)>,
-}
-
-impl Playback {
-    fn due(&mut self, frame: &Frame, audio_timescale: u32) -> Instant {
-        let timescale = match frame.track {
-            TrackId::Video => VIDEO_TIMESCALE,
-            TrackId::Audio => audio_timescale.max(1),
-        };
-        let timestamp = Duration::from_secs(frame.dts) / timescale;
-        let (at, first) = *self.start.get_or_insert_with(|| (Instant::now(), timestamp));
-        at + timestamp.saturating_sub(first).saturating_sub(DUE_SLACK).min(MAX_AHEAD)
+        backlog = playback.backlog(msn);
     }
 }
 

@@ -229,7 +229,7 @@ impl Subscription {
                     self.segments.cut_probe();
                 }
                 if self.state != FlowState::Suspended {
-                    self.segments.send_live(open.msn);
+                    self.segments.send_live(&open);
                 }
             }
             batch.iter().filter_map(closed).for_each(|close| self.segments.measure(close));

@@ -14,6 +14,7 @@ use wire::endpoint::Peer;
 use wire::replica::{Resume, SegmentHeader};
 use wire::service::StreamKind;
 
+use crate::playback::Playback;
 use crate::{Error, Source, first_frame, segment};
 
 /// Most segments that a returning subscriber may lack and still be sent as live media, so that its viewers miss no
@@ -26,6 +27,8 @@ pub(super) struct Segments {
     subscription: u64,
     pub(super) flow: Flow,
     pub(super) tasks: JoinSet<()>,
+    /// The schedule that the next live segment continues.
+    playback: Playback,
     /// The segment that a probe began with.
     probe: Option<AbortHandle>,
     /// Bytes per second, smoothed over segments.
@@ -40,6 +43,7 @@ impl Segments {
             peer,
             subscription,
             tasks: JoinSet::new(),
+            playback: Playback::default(),
             probe: None,
             rate: None,
         }
@@ -47,26 +51,30 @@ impl Segments {
 
     /// Sends what a subscriber at `resume` lacks of the `listed` segments.
     pub(super) fn send_missing(&mut self, listed: &[SegmentOpen], resume: Option<&Resume>) {
-        let missing = |open: &SegmentOpen| Some((open.msn, first_frame(resume, open)?));
+        let missing = |open: &SegmentOpen| Some((*open, first_frame(resume, open)?));
         let mut missing: Vec<_> = listed.iter().filter_map(missing).collect();
         let is_near = resume.is_some() && missing.len() <= MAX_LIVE_SEGMENTS;
         let live = missing.split_off(if is_near { 0 } else { missing.len().saturating_sub(1) });
-        for (msn, frame) in live {
-            self.send(msn, frame, Traffic::Live(self.flow.clone()));
+        self.playback = Playback::joining();
+        for (open, frame) in live {
+            self.send_from(&open, frame);
         }
-        for (age, (msn, frame)) in (0..).zip(missing.into_iter().rev()) {
-            self.send(msn, frame, Traffic::Backfill(self.flow.clone(), age));
+        for (age, (open, frame)) in (0..).zip(missing.into_iter().rev()) {
+            let traffic = Traffic::Backfill(self.flow.clone(), age);
+            self.send(open.msn, frame, traffic, Playback::default());
         }
     }
 
     /// Sends a whole segment as live media.
-    pub(super) fn send_live(&mut self, msn: Msn) {
-        self.send(msn, 0, Traffic::Live(self.flow.clone()));
+    pub(super) fn send_live(&mut self, open: &SegmentOpen) {
+        self.send_from(open, 0);
     }
 
     /// Sends the newest segment, which may be well under way, after a suspension.
     pub(super) fn begin_probe(&mut self, msn: Msn) {
-        self.probe = Some(self.send(msn, 0, Traffic::Live(self.flow.clone())));
+        self.playback = Playback::default();
+        let traffic = Traffic::Live(self.flow.clone());
+        self.probe = Some(self.send(msn, 0, traffic, Playback::default()));
     }
 
     /// Drops the rest of that segment. No viewer plays it, and beside the next one it would double the rate.
@@ -88,9 +96,22 @@ impl Segments {
         self.flow.set_rate(*self.rate.insert(smoothed));
     }
 
-    fn send(&mut self, msn: Msn, first_frame: u32, traffic: Traffic) -> AbortHandle {
+    fn send_from(&mut self, open: &SegmentOpen, first_frame: u32) {
+        if open.discontinuity {
+            self.playback = self.playback.after_jump();
+        }
+        self.send(open.msn, first_frame, Traffic::Live(self.flow.clone()), self.playback.clone());
+    }
+
+    fn send(
+        &mut self,
+        msn: Msn,
+        first_frame: u32,
+        traffic: Traffic,
+        playback: Playback,
+    ) -> AbortHandle {
         let (source, peer) = (Arc::clone(&self.source), Arc::clone(&self.peer));
-        let subscription = self.subscription;
+        let (subscription, backlog) = (self.subscription, playback.backlog(msn));
         let sending = async move {
             let feed = source.feed();
             let Some(segment) = feed.segment_frames(msn, u32::MAX) else { return Ok(()) };
@@ -99,7 +120,8 @@ impl Segments {
             let header = SegmentHeader { subscription, epoch, msn: msn.0, first_frame };
             sender.write_message(&header).await?;
             sender.set_traffic(traffic);
-            segment::pump(feed, msn, first_frame, &mut sender, &|bytes| source.sent(bytes)).await
+            let sent = |bytes| source.sent(bytes);
+            segment::pump_on(backlog, feed, msn, first_frame, &mut sender, &sent).await
         };
         let logged = async move {
             let sent: Result<(), Error> = sending.await;

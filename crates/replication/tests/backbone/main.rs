@@ -210,6 +210,38 @@ async fn first_viewer_does_not_pause_another_room() {
     assert!(kbit([&newcomer.frames], since) >= ROOM_KBIT as f64);
 }
 
+/// Running rooms get their first viewers at once, as at a new edge, over a connection that has carried nothing.
+async fn start_together(link: Conditions, count: u64, first_limit: Duration) {
+    let pair = Pair::connect(link, seed()).await;
+    let mut rooms = Vec::new();
+    for _ in 0..count {
+        rooms.push(Room::start(ROOM_KBIT));
+        sleep(ms(2000 / count)).await;
+    }
+    let since = measure(4).await + ms(4000);
+    let watched: Vec<_> = rooms.iter().map(|room| pair.watch(room, 1)).collect();
+    while since.elapsed() < ms(10_000) {
+        sleep(ms(50)).await;
+        assert!(!watched.iter().any(|room| room.feed.is_starved()), "at {:?}", since.elapsed());
+    }
+    let first = frames(&watched).map(|frames| frames.first_after(since)).max().unwrap();
+    let pauses = frames(&watched).map(|it| it.longest_pause(since + it.first_after(since)));
+    let pause = pauses.max().unwrap();
+    println!("all rooms play after {first:?}, and then pause for up to {pause:?}");
+    assert!(first <= first_limit && pause <= ms(1000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rooms_that_start_together_need_little_spare_capacity() {
+    start_together(Conditions { loss: 0.01, ..link(150, 50.0) }, 20, ms(1500)).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow"]
+async fn many_rooms_start_together_on_the_longest_lossy_link() {
+    start_together(Conditions { loss: 0.02, ..link(250, 150.0) }, 50, ms(3000)).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn nat_rebinding_costs_under_a_second() {
     let pair = Pair::connect(link(150, 100.0), seed()).await;
