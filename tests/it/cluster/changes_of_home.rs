@@ -163,8 +163,8 @@ async fn room_that_moves_again_at_once_keeps_its_stream() -> Result<()> {
     Ok(())
 }
 
-/// The home in between waits for a frozen edge, and asks for the stream after the room has returned. An edge may lack the
-/// last parts then, and other edges would have to take them back.
+/// The home in between waits for a frozen edge, and asks for the stream after the room has returned. An edge may lack
+/// the last parts then, and other edges would have to take them back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn home_keeps_the_stream_of_a_room_that_returns() -> Result<()> {
