@@ -37,7 +37,5 @@ LAB_FFMPEG=$(realpath "${LAB_FFMPEG:-target/ffmpeg/bin}")
 export LAB_DIR LAB_SERVER LAB_FFMPEG
 
 cd web
-script=node_modules/.cache/lab-$1.mjs
-npm run --silent bundle -- "e2e/lab/$1.ts" --file "$script" >/dev/null
 unshare --net --mount --pid --mount-proc --kill-child \
-  bash -ec 'mount -t tmpfs lab /run/netns; ip link set lo up; node "$@"; exit' lab "$script" "${2:-}"
+  bash -ec 'mount -t tmpfs lab /run/netns; ip link set lo up; node "$@"; exit' lab "e2e/lab/$1.ts" "${2:-}"

@@ -16,6 +16,4 @@ done
 
 mkdir -p docs/images
 cd web
-script=node_modules/.cache/screenshots.mjs
-npm run --silent bundle -- e2e/screenshots.ts --file $script
-node $script "http://$(jq -r '.http[0]' "$work/ready")" "http://$(jq -r .admin "$work/ready")" ../docs/images
+node e2e/screenshots.ts "http://$(jq -r '.http[0]' "$work/ready")" "http://$(jq -r .admin "$work/ready")" ../docs/images

@@ -1,5 +1,5 @@
 /** The control plane: who leads, whether the voters agree, and whether it could be restored. */
-import { dashboard } from './layout';
+import { dashboard } from './layout.ts';
 
 const CLUSTER = 'cluster=~"$cluster"';
 const RATE = '[$__rate_interval]';

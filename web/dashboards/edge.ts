@@ -1,5 +1,5 @@
 /** Edges: what viewers get, how fast, and how full each edge is. */
-import { dashboard } from './layout';
+import { dashboard } from './layout.ts';
 
 const NODES = 'cluster=~"$cluster", instance=~"$instance"';
 const RATE = '[$__rate_interval]';

@@ -1,5 +1,5 @@
 /** The whole cluster on one page: the first look after an alert. */
-import { dashboard } from './layout';
+import { dashboard } from './layout.ts';
 
 export const fleet = dashboard('fleet', 'Fleet', [
   {

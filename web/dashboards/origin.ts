@@ -1,5 +1,5 @@
 /** Origins: what publishers send, and what becomes of it on the way to the edges. */
-import { dashboard } from './layout';
+import { dashboard } from './layout.ts';
 
 const NODES = 'cluster=~"$cluster", instance=~"$instance"';
 

@@ -1,5 +1,5 @@
 /** Recording, transcoding and export. Panels of a feature that is not configured are empty. */
-import { dashboard } from './layout';
+import { dashboard } from './layout.ts';
 
 const CLUSTER = 'cluster=~"$cluster"';
 

@@ -1,5 +1,5 @@
 /** Rooms: chat, likes and gifts, from the member that sends to those who read. */
-import { dashboard } from './layout';
+import { dashboard } from './layout.ts';
 
 const CLUSTER = 'cluster=~"$cluster"';
 const RATE = '[$__rate_interval]';

@@ -1,11 +1,11 @@
 /** Writes each dashboard as JSON into the folder that the command line names: `npm run dashboards`. */
 import { writeFileSync } from 'node:fs';
-import { control } from './control';
-import { edge } from './edge';
-import { fleet } from './fleet';
-import { origin } from './origin';
-import { processing } from './processing';
-import { rooms } from './rooms';
+import { control } from './control.ts';
+import { edge } from './edge.ts';
+import { fleet } from './fleet.ts';
+import { origin } from './origin.ts';
+import { processing } from './processing.ts';
+import { rooms } from './rooms.ts';
 
 const folder = process.argv[2];
 if (folder === undefined) throw new Error('usage: write FOLDER');

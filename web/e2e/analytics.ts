@@ -5,7 +5,7 @@
  *     npm run e2e:analytics -- pages|accuracy http://127.0.0.1:8080 http://127.0.0.1:8081 [FOLDER FOR SCREENSHOTS]
  */
 import { openBrowser } from './browser.mjs';
-import { compareQoe } from './qoe-accuracy';
+import { compareQoe } from './qoe-accuracy.ts';
 
 const [scenario, edge = '', admin = '', shots] = process.argv.slice(2);
 const room = `${admin}/api/v1/rooms/live/demo`;

@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict';
 import { keepControls, openBrowser } from './browser.mjs';
-import { serveCaptions } from './flv-source';
+import { serveCaptions } from './flv-source.ts';
 
 const [edge = '', admin = '', shots] = process.argv.slice(2);
 const { page, close } = await openBrowser();

@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
 import { openBrowser } from './browser.mjs';
-import { startRelay } from './relay';
+import { startRelay } from './relay.ts';
 
 const [edge = '', listen = '', port = '', turn = ''] = process.argv.slice(2);
 const relay = Object.assign(startRelay(listen, port), { tcp: false, only: turn });

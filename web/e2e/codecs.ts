@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict';
 import { openBrowser } from './browser.mjs';
-import { serveH265 } from './flv-source';
+import { serveH265 } from './flv-source.ts';
 
 const [edge = '', admin = '', shots] = process.argv.slice(2);
 const EXPLANATION = 'Your browser cannot decode H.265 video.';

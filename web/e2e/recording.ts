@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict';
 import { parseArgs } from 'node:util';
 import { describeVideos, keepControls, openBrowser } from './browser.mjs';
-import { perform } from './show/visit';
+import { perform } from './show/visit.ts';
 
 const DAY_MS = 86_400_000;
 const MARKUP = '<b>Sale</b> & more';

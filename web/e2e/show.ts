@@ -6,9 +6,9 @@
  */
 import assert from 'node:assert/strict';
 import { openBrowser } from './browser.mjs';
-import { manage } from './show/management';
-import { findings } from './show/visit';
-import { runShow } from './show/whole-show';
+import { manage } from './show/management.ts';
+import { findings } from './show/visit.ts';
+import { runShow } from './show/whole-show.ts';
 
 const [scenario, admin = '', token = '', checkout = ''] = process.argv.slice(2);
 const { page, close } = await openBrowser({ camera: true });

@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict';
 import type { Page } from 'playwright-core';
 import { openBrowser } from './browser.mjs';
-import { playOnSite } from './site';
+import { playOnSite } from './site.ts';
 
 interface Edge {
   id: string;

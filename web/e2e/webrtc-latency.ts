@@ -13,8 +13,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { openBrowser } from './browser.mjs';
-import { startRelay } from './relay';
-import { measureInPage, type Target } from './webrtc-probe';
+import { startRelay } from './relay.ts';
+import { measureInPage, type Target } from './webrtc-probe.ts';
 
 const option = (fallback: string) => ({ type: 'string', default: fallback }) as const;
 const { values } = parseArgs({ options: { server: option(''), mediamtx: option(''), runs: option('3'), seconds: option('20'), loss: option('0'), rtt: option('0') } });

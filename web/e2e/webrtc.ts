@@ -7,9 +7,9 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import type { Page } from 'playwright-core';
-import type { Stats } from '../src/player/stats';
+import type { Stats } from '../src/player/stats.ts';
 import { openBrowser } from './browser.mjs';
-import { startRelay } from './relay';
+import { startRelay } from './relay.ts';
 
 interface Opened {
   readonly push_url: string;

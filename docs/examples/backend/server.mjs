@@ -1,5 +1,5 @@
 /**
- * A small back-end of a live app on Tidewater. No dependencies: Node 20 or newer, `node server.mjs`.
+ * A small back-end of a live app on Tidewater. No dependencies: Node 26 or newer, `node server.mjs`.
  *
  * In: calls of the app, and Tidewater's webhooks. Out: where to push, watch and talk, each with what lets this
  * user in; signed orders for gifts. The app never sees the API's token: only this process does.

@@ -6,8 +6,8 @@
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
-import type { Desktop } from './desktop';
-import { eventually, run } from './programs';
+import type { Desktop } from './desktop.ts';
+import { eventually, run } from './programs.ts';
 
 /** The port of a browser's remote control is this plus the number of its desktop. */
 const PORTS_FROM = 20_000;

@@ -5,7 +5,7 @@
  * wait for the network: what cannot be sent queues up.
  */
 import { readFileSync } from 'node:fs';
-import { encode, FFMPEG, file, start } from './programs';
+import { encode, FFMPEG, file, start } from './programs.ts';
 
 /** Black and white cells of the number, the lowest bit at the left. */
 export const CELLS = 16;

@@ -5,12 +5,12 @@
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PROGRAMS, titlesOf } from './decoders';
-import { watchInProgram, watchInTab, type Seen } from './frames';
-import type { Group } from './pages';
-import { childrenOf, FFMPEG, file, printHead, printRow, ROWS, run, slug, start, stop } from './programs';
-import { encodeClip, encodeScene, FPS, sceneOf, SECONDS } from './scenes';
-import { startServer, type Server } from './server';
+import { PROGRAMS, titlesOf } from './decoders.ts';
+import { watchInProgram, watchInTab, type Seen } from './frames.ts';
+import type { Group } from './pages.ts';
+import { childrenOf, FFMPEG, file, printHead, printRow, ROWS, run, slug, start, stop } from './programs.ts';
+import { encodeClip, encodeScene, FPS, sceneOf, SECONDS } from './scenes.ts';
+import { startServer, type Server } from './server.ts';
 
 const SIZE = '160x96';
 const RENDITION = '144p';

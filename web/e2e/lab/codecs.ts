@@ -3,10 +3,10 @@
  * protocols each decoded {@link WATCH_S} of picture and sound.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { FORMAT, playInProgram, playInTab, PROGRAMS, titlesOf, type Playback } from './decoders';
-import type { Group, PagePlayer } from './pages';
-import { encode, FFMPEG, printHead, printRow, ROWS, slug, start, stop, version } from './programs';
-import { PROTOCOLS, startServer, type Server } from './server';
+import { FORMAT, playInProgram, playInTab, PROGRAMS, titlesOf, type Playback } from './decoders.ts';
+import type { Group, PagePlayer } from './pages.ts';
+import { encode, FFMPEG, printHead, printRow, ROWS, slug, start, stop, version } from './programs.ts';
+import { PROTOCOLS, startServer, type Server } from './server.ts';
 
 const WATCH_S = 20;
 /** Time in which a player has to start and play that much. */

@@ -2,8 +2,8 @@
  * Players without screen and loudspeaker, and how much each has decoded.
  */
 import { readFileSync, statSync } from 'node:fs';
-import type { Group, Tab } from './pages';
-import { FFPLAY, file, run, start, version } from './programs';
+import type { Group, Tab } from './pages.ts';
+import { FFPLAY, file, run, start, version } from './programs.ts';
 
 /** The format of all clips. */
 export const FORMAT = { width: 160, height: 96, fps: 25, sampleRate: 48_000 };

@@ -3,7 +3,7 @@
  */
 import type { ChildProcess } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { eventually, file, run, start, stop } from './programs';
+import { eventually, file, run, start, stop } from './programs.ts';
 
 const RECORDING_HZ = 8_000;
 const BLOCK_SAMPLES = 80;
@@ -18,10 +18,12 @@ export class Desktop {
   /** A short path, since it holds sockets. */
   readonly home = file(`home-${this.number}`);
   private readonly speaker = `${this.home}/speaker`;
+  private readonly name: string;
   private readonly programs: ChildProcess[] = [];
 
   /** Its files begin with `name`. */
-  constructor(private readonly name: string) {
+  constructor(name: string) {
+    this.name = name;
     run(`rm -rf '${this.home}'; mkdir -m 700 '${this.home}'`);
   }
 

@@ -2,10 +2,10 @@
  * The frames that a player decodes and the decoder errors that it reports.
  */
 import { readFileSync } from 'node:fs';
-import { VLC } from './decoders';
-import type { Tab } from './pages';
-import { FFPLAY, file, run, start, stop } from './programs';
-import { lumaOf, type Luma } from './scenes';
+import { VLC } from './decoders.ts';
+import type { Tab } from './pages.ts';
+import { FFPLAY, file, run, start, stop } from './programs.ts';
+import { lumaOf, type Luma } from './scenes.ts';
 
 export interface Seen {
   readonly lumas: Luma[];

@@ -3,7 +3,7 @@
  * carries the packets of all links.
  */
 import { dirname, join } from 'node:path';
-import { eventually, run, SERVER, start } from './programs';
+import { eventually, run, SERVER, start } from './programs.ts';
 
 export interface Impairment {
   readonly lossPercent?: number;
@@ -28,13 +28,14 @@ export class Link {
   readonly clientIp = `10.78.${this.number}.2`;
   /** The client's address in use, and its spare one. */
   private addresses = [this.clientIp, `10.78.${this.number}.3`];
+  private readonly server: string;
+  private readonly client: string;
   private readonly ends;
   private restore = '';
 
-  constructor(
-    private readonly server: string,
-    private readonly client: string,
-  ) {
+  constructor(server: string, client: string) {
+    this.server = server;
+    this.client = client;
     this.ends = [
       { host: server, ip: this.serverIp, device: `server${this.number}` },
       { host: client, ip: this.addresses.join(' '), device: `client${this.number}` },

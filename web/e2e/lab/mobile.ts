@@ -9,10 +9,10 @@ import { createHmac } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Camera, FULL_HD, noise } from './camera';
-import { addHost, type Impairment, type Link } from './link';
-import { Phone, type Shown, type Tab } from './phone';
-import { eventually, file, printHead, printRow, ROWS, run, SERVER, slug, start } from './programs';
+import { Camera, FULL_HD, noise } from './camera.ts';
+import { addHost, type Impairment, type Link } from './link.ts';
+import { Phone, type Shown, type Tab } from './phone.ts';
+import { eventually, file, printHead, printRow, ROWS, run, SERVER, slug, start } from './programs.ts';
 
 interface Row {
   readonly name: string;

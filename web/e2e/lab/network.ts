@@ -9,12 +9,12 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BrowserContext } from 'playwright-core';
-import { protocolLabel } from '../../src/player/protocol';
+import { protocolLabel } from '../../src/player/protocol.ts';
 import { openBrowser } from '../browser.mjs';
-import { Camera } from './camera';
-import { addHost, Link, type Impairment } from './link';
-import { eventually, file, printHead, printRow, ROWS, run, SERVER, start } from './programs';
-import { summarise, watch } from './viewer';
+import { Camera } from './camera.ts';
+import { addHost, Link, type Impairment } from './link.ts';
+import { eventually, file, printHead, printRow, ROWS, run, SERVER, start } from './programs.ts';
+import { summarise, watch } from './viewer.ts';
 
 interface Fault {
   readonly name: string;

@@ -3,13 +3,13 @@
  */
 import { appendFileSync, writeFileSync } from 'node:fs';
 import type { BrowserContext, Page } from 'playwright-core';
-import manifest from '../../package.json';
-import { playOnSite, type Library } from '../site';
-import { BROWSERS, type Session } from './browsers';
-import { Desktop } from './desktop';
-import labManifest from './package.json';
-import { file, version } from './programs';
-import type { Protocol, Urls } from './server';
+import manifest from '../../package.json' with { type: 'json' };
+import { playOnSite, type Library } from '../site.ts';
+import { BROWSERS, type Session } from './browsers.ts';
+import { Desktop } from './desktop.ts';
+import labManifest from './package.json' with { type: 'json' };
+import { file, version } from './programs.ts';
+import type { Protocol, Urls } from './server.ts';
 
 export interface Tab {
   /** Begins to play. */

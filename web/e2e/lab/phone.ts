@@ -2,14 +2,14 @@
  * A phone in the lab: a network namespace behind a link, and a browser with an empty cache that samples the watch page.
  */
 import { writeFileSync } from 'node:fs';
-import type { Choice } from '../../src/player/protocol';
-import type { Stats } from '../../src/player/stats';
+import type { Choice } from '../../src/player/protocol.ts';
+import type { Stats } from '../../src/player/stats.ts';
 import { BROWSER, openBrowser } from '../browser.mjs';
-import { BROWSERS, type Session } from './browsers';
-import { CELLS } from './camera';
-import { Desktop } from './desktop';
-import { addHost, Link } from './link';
-import { file, run } from './programs';
+import { BROWSERS, type Session } from './browsers.ts';
+import { CELLS } from './camera.ts';
+import { Desktop } from './desktop.ts';
+import { addHost, Link } from './link.ts';
+import { file, run } from './programs.ts';
 
 /** What the page shows at a moment. */
 export interface Shown {
@@ -34,12 +34,13 @@ export interface Tab {
 
 export class Phone {
   readonly link: Link;
+  private readonly name: string;
+  private readonly browser: 'Chromium' | 'Firefox';
 
   /** Firefox is driven over loopback, so its phone is this process's namespace, and there is only one. */
-  constructor(
-    private readonly name: string,
-    private readonly browser: 'Chromium' | 'Firefox',
-  ) {
+  constructor(name: string, browser: 'Chromium' | 'Firefox') {
+    this.name = name;
+    this.browser = browser;
     if (browser === 'Firefox') run(`ip netns attach ${name} ${process.pid}`);
     else addHost(name);
     this.link = new Link('edge', name);

@@ -4,9 +4,9 @@
  * Firefox and WebKitGTK run apart from the other players: together they overload two cores.
  */
 import { openBrowser } from '../browser.mjs';
-import { printChanges } from './changes';
-import { printCodecs } from './codecs';
-import { libraries, watchPages } from './pages';
+import { printChanges } from './changes.ts';
+import { printCodecs } from './codecs.ts';
+import { libraries, watchPages } from './pages.ts';
 
 const only = process.env['LAB_GROUP'];
 if (only !== 'pages') {

@@ -3,7 +3,7 @@
  *
  * Each scene is a moving wave of luma around a mean of its own. A frame with another mean or deviation is corrupt.
  */
-import { encode, run } from './programs';
+import { encode, run } from './programs.ts';
 
 const MEANS = { before: 60, slate: 105, after: 150, tail: 195 };
 export type Scene = keyof typeof MEANS;

@@ -3,7 +3,7 @@
  */
 import type { ChildProcess } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { eventually, file, run, SERVER, start } from './programs';
+import { eventually, file, run, SERVER, start } from './programs.ts';
 
 export const PROTOCOLS = ['HLS', 'FLV', 'RTMP'] as const;
 export type Protocol = (typeof PROTOCOLS)[number];

@@ -6,8 +6,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Page } from 'playwright-core';
 import { BROWSER, openBrowser } from '../browser.mjs';
-import { addHost, Link } from './link';
-import { eventually, FFMPEG, file, run, SERVER, start, stop } from './programs';
+import { addHost, Link } from './link.ts';
+import { eventually, FFMPEG, file, run, SERVER, start, stop } from './programs.ts';
 
 /** The state of a viewer's newest connection. Counts are of all its connections. */
 export interface Reading {
@@ -27,12 +27,14 @@ export interface Reading {
 
 export class Venue {
   readonly link: Link;
+  readonly name: 'Tidewater' | 'MediaMTX';
   private readonly host: string;
   private room = 0;
   private encoder: ChildProcess | null = null;
   private browser: Awaited<ReturnType<typeof openBrowser>> | null = null;
 
-  constructor(readonly name: 'Tidewater' | 'MediaMTX') {
+  constructor(name: 'Tidewater' | 'MediaMTX') {
+    this.name = name;
     this.host = name.toLowerCase();
     [this.host, `${this.host}-client`].forEach(addHost);
     this.link = new Link(this.host, `${this.host}-client`);

@@ -2,10 +2,10 @@
  * A viewer on the player page, watched from outside the player: what its screen shows, ten times a second.
  */
 import type { Page } from 'playwright-core';
-import type { Choice } from '../../src/player/protocol';
-import { STALL_AFTER_MS } from '../../src/player/stall';
-import type { Stats } from '../../src/player/stats';
-import { CELLS, type Camera } from './camera';
+import type { Choice } from '../../src/player/protocol.ts';
+import { STALL_AFTER_MS } from '../../src/player/stall.ts';
+import type { Stats } from '../../src/player/stats.ts';
+import { CELLS, type Camera } from './camera.ts';
 
 export interface Sample {
   readonly atMs: number;

@@ -6,9 +6,9 @@
  */
 import { writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { FULL_HD } from './camera';
-import { encode, file, printHead, printRow, ROWS, run, slug } from './programs';
-import { Venue, type Reading } from './venue';
+import { FULL_HD } from './camera.ts';
+import { encode, file, printHead, printRow, ROWS, run, slug } from './programs.ts';
+import { Venue, type Reading } from './venue.ts';
 
 /** By name and unit. Infinity is never, NaN not applicable. */
 type Figures = Record<string, number>;

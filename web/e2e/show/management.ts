@@ -1,7 +1,7 @@
 /** The console without a stream: empty views, access, settings, scopes, Chinese, and a server that fails. */
 import assert from 'node:assert/strict';
 import type { Page } from 'playwright-core';
-import { MARKUP, answer, copied, inspect, open, perform, see, signIn, tab } from './visit';
+import { MARKUP, answer, copied, inspect, open, perform, see, signIn, tab } from './visit.ts';
 
 const EMPTY_VIEWS = [
   [['Rooms'], 'No room is active.'],

@@ -1,7 +1,6 @@
 /** What the tests of the console and of a show do on every page: answer a dialog, and inspect a view. */
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
-import { createRequire } from 'node:module';
 import type { AxeResults } from 'axe-core';
 import type { Locator, Page } from 'playwright-core';
 
@@ -13,7 +12,7 @@ export const findings: string[] = [];
 
 const DESKTOP = { width: 1280, height: 800 };
 const PHONE = { width: 390, height: 844 };
-const axe = await readFile(createRequire(`${process.cwd()}/`).resolve('axe-core/axe.min.js'), 'utf8');
+const axe = await readFile(new URL(import.meta.resolve('axe-core/axe.min.js')), 'utf8');
 
 /** Presses `button`, fills the dialog's fields by their labels, and confirms. A dialog with a result stays open. */
 export async function answer(page: Page, button: string | Locator, fields: Readonly<Record<string, string | boolean>> = {}): Promise<Locator> {

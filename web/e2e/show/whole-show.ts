@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import readQr from 'jsqr';
 import type { Page } from 'playwright-core';
-import { MARKUP, answer, copied, inspect, open, perform, see, signIn, tab } from './visit';
+import { MARKUP, answer, copied, inspect, open, perform, see, signIn, tab } from './visit.ts';
 
 const ROOM = 'live/tea';
 const TITLE = `Tea ${MARKUP}`;

@@ -86,7 +86,7 @@ test('a refused autoplay does not mute the element after destroy', async () => {
 });
 
 test('handlers that throw break nothing', async () => {
-  const reported = vi.spyOn(console, 'error').mockImplementation(() => undefined);
+  const reported = vi.spyOn(globalThis, 'reportError').mockImplementation(() => undefined);
   const fail = (): void => expect.unreachable();
   const player = await started({ changed: fail, leaving: fail });
   expect(video.src).not.toBe('');

@@ -46,7 +46,7 @@ function detailOf(body) {
 		return;
 	}
 }
-// \0@oxc-project+runtime@0.156.0/helpers/esm/typeof.js
+// \0@oxc-project+runtime@0.164.0/helpers/esm/typeof.js
 function _typeof(o) {
 	"@babel/helpers - typeof";
 	return _typeof = "function" == typeof Symbol && "symbol" == typeof Symbol.iterator ? function(o) {
@@ -55,23 +55,23 @@ function _typeof(o) {
 		return o && "function" == typeof Symbol && o.constructor === Symbol && o !== Symbol.prototype ? "symbol" : typeof o;
 	}, _typeof(o);
 }
-// \0@oxc-project+runtime@0.156.0/helpers/esm/toPrimitive.js
-function toPrimitive(t, r) {
+// \0@oxc-project+runtime@0.164.0/helpers/esm/toPrimitive.js
+function toPrimitive(t, e) {
 	if ("object" != _typeof(t) || !t) return t;
-	var e = t[Symbol.toPrimitive];
-	if (void 0 !== e) {
-		var i = e.call(t, r || "default");
+	var r;
+	if ("undefined" != typeof Symbol && void 0 !== (r = t[Symbol.toPrimitive])) {
+		var i = r.call(t, e || "default");
 		if ("object" != _typeof(i)) return i;
 		throw new TypeError("@@toPrimitive must return a primitive value.");
 	}
-	return ("string" === r ? String : Number)(t);
+	return ("string" === e ? String : Number)(t);
 }
-// \0@oxc-project+runtime@0.156.0/helpers/esm/toPropertyKey.js
+// \0@oxc-project+runtime@0.164.0/helpers/esm/toPropertyKey.js
 function toPropertyKey(t) {
 	var i = toPrimitive(t, "string");
 	return "symbol" == _typeof(i) ? i : i + "";
 }
-// \0@oxc-project+runtime@0.156.0/helpers/esm/defineProperty.js
+// \0@oxc-project+runtime@0.164.0/helpers/esm/defineProperty.js
 function _defineProperty(e, r, t) {
 	return (r = toPropertyKey(r)) in e ? Object.defineProperty(e, r, {
 		value: t,
@@ -121,12 +121,7 @@ var HttpSocket = class {
 		_defineProperty(this, "stops", /* @__PURE__ */ new Set());
 		_defineProperty(this, "credentials", {});
 		_defineProperty(this, "isOver", false);
-		_defineProperty(
-			this,
-			/** The code of the last word, if there was one. */
-			"code",
-			ABNORMAL$2
-		);
+		_defineProperty(this, "code", ABNORMAL$2);
 		this.post = post;
 		this.url = url;
 		this.events = events;
@@ -298,12 +293,7 @@ var Outbox = class {
 	constructor(transmit) {
 		_defineProperty(this, "transmit", void 0);
 		_defineProperty(this, "waiting", /* @__PURE__ */ new Map());
-		_defineProperty(
-			this,
-			/** Ids of frames that are to be sent again, in order; the first is on its way. */
-			"backlog",
-			[]
-		);
+		_defineProperty(this, "backlog", []);
 		_defineProperty(this, "pause", void 0);
 		_defineProperty(this, "isConnected", false);
 		this.transmit = transmit;
@@ -347,7 +337,7 @@ var Outbox = class {
 		if (waiting === void 0 || typeof c !== "string") return;
 		const answer = answerOf(frame);
 		const isLate = this.backlog[0] === c;
-		if (!answer.ok && TOO_SOON.includes(answer.code) && ((_answer$retryMs = answer.retryMs) !== null && _answer$retryMs !== void 0 ? _answer$retryMs : Infinity) <= MAX_PAUSE_MS && (isLate || waiting.isRepeatable) && waiting.retries < MAX_RETRIES) {
+		if (!answer.ok && TOO_SOON.includes(answer.code) && ((_answer$retryMs = answer.retryMs) !== null && _answer$retryMs !== void 0 ? _answer$retryMs : 1e400) <= MAX_PAUSE_MS && (isLate || waiting.isRepeatable) && waiting.retries < MAX_RETRIES) {
 			waiting.retries += 1;
 			if (!this.backlog.includes(c)) this.backlog.push(c);
 			if (this.backlog[0] !== c) return;
@@ -495,7 +485,7 @@ var RENEW_AHEAD_MS = 6e4;
 /** Least pause between two requests for a token. */
 var MIN_RENEW_MS = 2e3;
 /** A timer's longest time: 2^31 - 1. */
-var MAX_TIMER_MS = 2147483647;
+var MAX_TIMER_MS = 0x7fffffff;
 /** Newer tokens in a row that did not open the room. */
 var MAX_RENEWALS = 8;
 /** Close codes: no close frame came (RFC 6455, 7.1.5); the others as docs/chat/rooms.md has them. */
@@ -522,66 +512,31 @@ var RoomClient = class {
 	constructor(options) {
 		var _options$random;
 		_defineProperty(this, "options", void 0);
-		_defineProperty(
-			this,
-			/** `expired` is closed for lack of a valid token, which `setToken` can remedy. */
-			"phase",
-			"new"
-		);
-		_defineProperty(
-			this,
-			/** Counts disconnects, so that asynchronous work can tell that its connection is gone. */
-			"generation",
-			0
-		);
-		_defineProperty(
-			this,
-			/** Events that wait until the frame that caused them is fully applied. */
-			"pending",
-			[]
-		);
+		_defineProperty(this, "phase", "new");
+		_defineProperty(this, "generation", 0);
+		_defineProperty(this, "pending", []);
 		_defineProperty(this, "socket", null);
-		_defineProperty(
-			this,
-			/** A WebSocket that is being opened beside the event stream. */
-			"candidate",
-			null
-		);
+		_defineProperty(this, "candidate", null);
 		_defineProperty(this, "position", null);
 		_defineProperty(this, "attempt", 0);
 		_defineProperty(this, "renewals", 0);
 		_defineProperty(this, "edge", 0);
 		_defineProperty(this, "byeAfterMs", null);
 		_defineProperty(this, "edges", void 0);
-		_defineProperty(
-			this,
-			/** When the welcome came; null outside of the room. */
-			"inRoomSince",
-			null
-		);
+		_defineProperty(this, "inRoomSince", null);
 		_defineProperty(this, "heardAt", 0);
 		_defineProperty(this, "likes", 0);
 		_defineProperty(this, "likesTimer", void 0);
 		_defineProperty(this, "check", void 0);
 		_defineProperty(this, "renewal", void 0);
 		_defineProperty(this, "probe", void 0);
-		_defineProperty(
-			this,
-			/** The next try, while it is waited for; `isBidden` when the server named its time. */
-			"retry",
-			null
-		);
+		_defineProperty(this, "retry", null);
 		_defineProperty(this, "token", void 0);
 		_defineProperty(this, "sid", void 0);
 		_defineProperty(this, "name", void 0);
 		_defineProperty(this, "keys", /* @__PURE__ */ new Map());
 		_defineProperty(this, "heartbeatMs", 25e3);
-		_defineProperty(
-			this,
-			/** How far the server's clock is ahead of this one. */
-			"aheadMs",
-			0
-		);
+		_defineProperty(this, "aheadMs", 0);
 		_defineProperty(this, "seen", /* @__PURE__ */ new Set());
 		_defineProperty(this, "outbox", new Outbox((text) => {
 			var _this$socket;

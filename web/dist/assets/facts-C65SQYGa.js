@@ -1,1 +1,0 @@
-import{n as e}from"./element-DKaIaxWG.js";function t(t,n){let r=e(`section`),i=e(`dl`,`facts`);for(let[t,r]of n)i.append(e(`dt`,``,t),e(`dd`,``,r));return r.append(e(`h3`,``,t),i),r}function n({code:t,text:n,severity:r=`warning`}){let i=e(`p`,`warning`,n);return i.dataset.severity=r,i.prepend(e(`code`,``,`${r} ${t}`)),i}export{n,t};

@@ -1,0 +1,1 @@
+import{n}from"./element-DKaIaxWG.js";function t(t,e){let r=n(`section`),i=n(`dl`,`facts`);for(let[t,r]of e)i.append(n(`dt`,``,t),n(`dd`,``,r));return r.append(n(`h3`,``,t),i),r}function e({code:t,text:e,severity:r=`warning`}){let i=n(`p`,`warning`,e);return i.dataset.severity=r,i.prepend(n(`code`,``,`${r} ${t}`)),i}export{e as n,t};
