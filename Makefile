@@ -38,7 +38,7 @@ build-tests: compilers
 
 .PHONY: compilers
 compilers:
-	@command -v $(firstword $(CARGO)) >/dev/null || { echo "cargo is missing: install Rust 1.95 or newer from https://rustup.rs" >&2; exit 1; }
+	@command -v $(firstword $(CARGO)) >/dev/null || { echo "cargo is missing: install Rust 1.100 or newer from https://rustup.rs" >&2; exit 1; }
 	@command -v $${CXX:-c++} >/dev/null || { echo "$${CXX:-c++} is missing: install a C++ compiler, such as Debian's build-essential" >&2; exit 1; }
 
 .PHONY: demo

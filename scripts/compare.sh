@@ -9,10 +9,10 @@ cd "$(dirname "$0")/.."
 folder=target/compare
 # The versions that RESULTS.md was taken with; its figures are theirs.
 mediamtx=1.17.1
-node_media_server=4.4.3
-ws=8.23.0
+node_media_server=4.4.8
+ws=8.23.4
 picows=2.3.1
-uvloop=0.23.0
+uvloop=0.24.0
 
 say() { printf 'compare: %s\n' "$*" >&2; }
 mkdir -p "$folder"

@@ -112,7 +112,6 @@ enum Json {
 }
 
 /// Runs the command line of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     match execute(Cli::parse()) {
         Ok(true) => ExitCode::SUCCESS,

@@ -181,7 +181,7 @@ fn client_config(roots: Arc<RootCertStore>) -> Arc<ClientConfig> {
     let provider = CryptoProvider {
         cipher_suites: vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256],
         kx_groups: vec![ring::kx_group::X25519],
-        ..ring::default_provider()
+        ..Arc::unwrap_or_clone(wire::crypto_provider())
     };
     let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&rustls::version::TLS13])

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use media::flv::TagKind;
-use rand::Rng;
+use rand::RngExt as _;
 use rtmp::client::Client;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;

@@ -10,6 +10,8 @@
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
+
+use crate::codec::{self, CodecError};
 use wire::control::{
     Denial, DenialTarget, KeyId, KeyTerms, NodeSpec, NodeState, RecordKind, RecordValue, SecretHash,
 };
@@ -271,7 +273,7 @@ pub enum CommandError {
     },
     /// The bytes are damaged.
     #[error("malformed command: {0}")]
-    Malformed(#[from] postcard::Error),
+    Malformed(#[from] CodecError),
 }
 
 impl Stamped {
@@ -282,12 +284,12 @@ impl Stamped {
     pub fn encode(&self) -> Result<Vec<u8>, CommandError> {
         let format = self.command.format();
         if format < RECORDS_FORMAT {
-            return Ok(postcard::to_extend(self, vec![format])?);
+            return Ok(codec::append(vec![format], self)?);
         }
         let nothing = Command::Set { name: String::new(), value: None };
         let passed_over = Self { at_s: self.at_s, command: nothing };
-        let bytes = postcard::to_extend(&passed_over, vec![passed_over.command.format()])?;
-        Ok(postcard::to_extend(self, bytes)?)
+        let bytes = codec::append(vec![passed_over.command.format()], &passed_over)?;
+        Ok(codec::append(bytes, self)?)
     }
 
     /// The bytes of a log entry with a time of day. Older releases read two commands at most, so it follows the second.
@@ -300,7 +302,7 @@ impl Stamped {
         if self.command.format() < RECORDS_FORMAT {
             bytes.extend_from_within(1..);
         }
-        Ok(postcard::to_extend(&time, bytes)?)
+        Ok(codec::append(bytes, &time)?)
     }
 
     /// Reads a log entry without its time of day.
@@ -319,14 +321,11 @@ impl Stamped {
         match bytes.split_first() {
             None => Err(CommandError::Empty),
             Some((&format, rest)) if format <= LOG_FORMAT => {
-                let (stamped, rest) = match postcard::take_from_bytes(rest)? {
+                let (stamped, rest) = match codec::take(rest)? {
                     (stamped, rest @ []) => (stamped, rest),
-                    (_, rest) => postcard::take_from_bytes(rest)?,
+                    (_, rest) => codec::take(rest)?,
                 };
-                Ok((
-                    stamped,
-                    if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) },
-                ))
+                Ok((stamped, if rest.is_empty() { None } else { Some(codec::decode(rest)?) }))
             }
             Some((&found, _)) => Err(CommandError::Newer { found }),
         }
@@ -462,7 +461,7 @@ mod tests {
         assert_eq!(hex, "0107080000 0713066c6976652f61010174010176 0304".replace(' ', ""));
         assert_eq!(Stamped::decode(&bytes).unwrap(), stamped);
         // How that release reads an entry.
-        let known: Stamped = postcard::from_bytes(&bytes[1..]).unwrap();
+        let known: Stamped = codec::decode(&bytes[1..]).unwrap();
         let nothing = Command::Set { name: String::new(), value: None };
         assert_eq!((bytes[0], known), (1, Stamped { at_s: 7, command: nothing }));
     }
@@ -475,8 +474,8 @@ mod tests {
         assert_eq!(bytes, [1, 7, 10, 1, 7, 10, 1, 3, 2]);
         assert_eq!(Stamped::decode_at(&bytes).unwrap(), (stamped.clone(), time));
         // The first release reads the first command, and the second release the second.
-        let (first, rest): (Stamped, _) = postcard::take_from_bytes(&bytes[1..]).unwrap();
-        assert_eq!([first, postcard::from_bytes(rest).unwrap()], [stamped.clone(), stamped]);
+        let (first, rest): (Stamped, _) = codec::take(&bytes[1..]).unwrap();
+        assert_eq!([first, codec::decode(rest).unwrap()], [stamped.clone(), stamped]);
     }
 
     #[test]

@@ -178,7 +178,7 @@ pub(crate) fn sheet(state: &crate::state::State) -> FactSheet {
 }
 
 pub(crate) fn sheet_digest(sheet: &FactSheet) -> u64 {
-    digest(&postcard::to_stdvec(sheet).expect("plain data"))
+    digest(&postcard::to_vec(sheet).expect("plain data"))
 }
 
 /// The lowest version that the cluster with these settings admits. An unreadable record is of a later upgrade.

@@ -19,6 +19,7 @@
 mod archive;
 mod client;
 mod clocks;
+mod codec;
 pub mod command;
 mod control;
 mod driver;
@@ -56,6 +57,7 @@ pub use client::{
     RoomWatch, Router, SourceList, SubscriberCounts, SubscriberGuard, fresh_incarnation,
 };
 pub use clocks::MAX_CLOCK_OFFSET_MS;
+pub use codec::CodecError;
 pub use control::{Backup, Backups, Control, ControlConfig};
 pub use driver::Leadership;
 pub use driver::findings::{IDENTITY_FAULT, VOTE_FAULT};

@@ -18,7 +18,7 @@ use std::time::Duration;
 use raft::eraftpb::{ConfChangeTransition, ConfChangeV2};
 use raft::{Config, RawNode, ReadOnlyOption, StateRole};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 pub(crate) use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfState, Entry, EntryType, HardState, Message, MessageType,

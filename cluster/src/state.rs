@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use wire::control::{Denial, DenialTarget, KeyId, NodeInfo, Refusal, Response};
 use wire::{ClusterId, Epoch, NodeId, Region, RoomId};
 
+use crate::codec::{self, CodecError};
 use crate::command::{CLOCK_START_UNIX_S, Command, Stamped, TimeOfDay};
 
 pub use self::denylist::MAX_DENIALS;
@@ -181,7 +182,7 @@ pub enum StateError {
     },
     /// The bytes are damaged.
     #[error("malformed state: {0}")]
-    Malformed(#[from] postcard::Error),
+    Malformed(#[from] CodecError),
 }
 
 impl State {
@@ -370,11 +371,11 @@ impl State {
         let has_format_2 =
             !(self.denylist.is_empty() && self.terms.is_empty() && self.join_tokens.is_empty());
         if !has_format_2 && self.records.is_empty() {
-            let mut bytes = postcard::to_extend(self, vec![1])?;
+            let mut bytes = codec::append(vec![1], self)?;
             bytes.truncate(bytes.len() - ADDED_SINCE_1.len());
             return Ok(bytes);
         }
-        let bytes = postcard::to_extend(self, vec![STATE_FORMAT])?;
+        let bytes = codec::append(vec![STATE_FORMAT], self)?;
         if self.records.is_empty() { Ok(bytes) } else { Ok(self.records.encode(bytes)?) }
     }
 
@@ -385,9 +386,9 @@ impl State {
     pub fn decode(bytes: &[u8]) -> Result<Self, StateError> {
         let mut state: State = match bytes.split_first() {
             None => return Err(StateError::Empty),
-            Some((&1, rest)) => postcard::from_bytes(&[rest, &ADDED_SINCE_1].concat())?,
+            Some((&1, rest)) => codec::decode(&[rest, &ADDED_SINCE_1].concat())?,
             Some((&format, rest)) if format <= STATE_FORMAT => {
-                let (mut state, records): (State, _) = postcard::take_from_bytes(rest)?;
+                let (mut state, records): (State, _) = codec::take(rest)?;
                 if !records.is_empty() {
                     state.records = Records::decode(records)?;
                 }

@@ -209,7 +209,6 @@ impl Upstreams {
     }
 
     /// The stored stream of a room, for new homes that ask.
-    #[must_use]
     pub fn holder(&self) -> replication::Holder {
         let inner = Arc::downgrade(&self.inner);
         Box::new(move |id| {

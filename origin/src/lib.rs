@@ -261,13 +261,11 @@ impl Origin {
     }
 
     /// Stored streams of rooms that have other homes now, for those that ask.
-    #[must_use]
     pub fn holder(&self) -> replication::Holder {
         self.rooms.holder()
     }
 
     /// Ends the stream of a room whose next home asks for it.
-    #[must_use]
     pub fn stopper(&self) -> replication::Stopper {
         self.rooms.stopper()
     }

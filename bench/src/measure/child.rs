@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use memchr::memmem;
-use rand::Rng;
+use rand::RngExt as _;
 
 /// Time limit for a process to become ready, and to end.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(20);

@@ -39,7 +39,7 @@ pub(super) async fn read_records(client: &Client, room: &RoomId, revision: u64) 
 /// Keeps the sources up to date beside a watch at `target`, if its wire `version` needs that.
 pub(super) async fn poll_sources(shared: &Shared, target: &Target, version: u16) -> Infallible {
     if !(V0_1..V0_3).contains(&version) {
-        return std::future::pending().await;
+        std::future::pending::<()>().await;
     }
     // No list has this digest, so the first response has the list.
     let mut digest = u64::MAX;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base::Backoff;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::control::{

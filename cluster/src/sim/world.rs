@@ -16,7 +16,7 @@ use std::hash::{Hash as _, Hasher as _};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use wire::control::{Refusal, Request, Response, Roles, SecretHash, WatchEvent};
 use wire::{ClusterId, Epoch, NodeId, Region, RoomId};
 

@@ -17,6 +17,7 @@ use wire::control::{
 };
 
 use super::{Changes, State};
+use crate::codec::{self, CodecError};
 use crate::command::{RECORDS_FORMAT, TimeOfDay};
 
 /// Most bytes in the records of one room; a further record is refused.
@@ -62,12 +63,12 @@ impl Records {
     }
 
     /// Appends the table to a snapshot.
-    pub(super) fn encode(&self, bytes: Vec<u8>) -> Result<Vec<u8>, postcard::Error> {
-        postcard::to_extend(&self.rooms, bytes)
+    pub(super) fn encode(&self, bytes: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+        codec::append(bytes, &self.rooms)
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
-        let rooms: BTreeMap<RoomId, BTreeMap<Name, Kept>> = postcard::from_bytes(bytes)?;
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let rooms: BTreeMap<RoomId, BTreeMap<Name, Kept>> = codec::decode(bytes)?;
         let mut records = Self::default();
         for (room, kept) in rooms {
             for (name, kept) in kept {

@@ -126,8 +126,8 @@ fn tagged(random: &str, admin_token: &str) -> String {
 pub fn sign_admin(claims: &AdminClaims, admin_token: &str) -> Result<String, KeyError> {
     provider::install();
     let signed = Signed { claims: claims.clone(), aud: AUDIENCE.to_owned() };
-    let key = EncodingKey::from_secret(key(admin_token).as_ref());
-    jsonwebtoken::encode(&Header::new(Algorithm::HS256), &signed, &key)
+    EncodingKey::from_secret(key(admin_token).as_ref())
+        .and_then(|key| jsonwebtoken::encode(&Header::new(Algorithm::HS256), &signed, &key))
         .map_err(|error| KeyError::Malformed(error.to_string()))
 }
 
@@ -145,8 +145,8 @@ pub fn verify_admin(token: &str, admin_token: &str, now_s: u64) -> Result<AdminC
     // The time is looked at below, by what was given.
     validation.validate_exp = false;
     validation.validate_aud = false;
-    let key = DecodingKey::from_secret(key(admin_token).as_ref());
-    let Signed { claims, aud } = jsonwebtoken::decode::<Signed>(token, &key, &validation)
+    let Signed { claims, aud } = DecodingKey::from_secret(key(admin_token).as_ref())
+        .and_then(|key| jsonwebtoken::decode::<Signed>(token, &key, &validation))
         .map_err(|_| AuthError::BadSignature)?
         .claims;
     if aud != AUDIENCE {

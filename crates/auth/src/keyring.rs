@@ -113,7 +113,8 @@ impl Keyring {
             _ => Ok(Key {
                 id: None,
                 algorithm: Algorithm::HS256,
-                key: DecodingKey::from_secret(secret),
+                key: DecodingKey::from_secret(secret)
+                    .map_err(|error| KeyError::Malformed(error.to_string()))?,
             }),
         };
         self.own.store(Arc::new(secrets.into_iter().map(key).collect::<Result<_, _>>()?));
@@ -250,13 +251,15 @@ fn read_set(json: &[u8], trust: Trust) -> Result<(Vec<Key>, Vec<KeyError>), KeyE
     let (mut keys, mut short) = (Vec::new(), Vec::new());
     // Key by key, so that one of an unknown kind does not cost the rest.
     for (at, listed) in listed.iter().enumerate() {
-        let Some(key) = Jwk::deserialize(listed).ok().and_then(|key| usable(&key)) else {
-            continue;
-        };
-        match (key.algorithm, trust) {
+        let Ok(jwk) = Jwk::deserialize(listed) else { continue };
+        let Some(algorithm) = accepted_algorithm(&jwk) else { continue };
+        match (algorithm, trust) {
             (Algorithm::HS256, Trust::Public) => {}
-            (Algorithm::HS256, _) if let Err(error) = key.long_enough(at) => short.push(error),
-            _ => keys.push(key),
+            (Algorithm::HS256, _) if let Some(error) = short_secret(&jwk, at) => short.push(error),
+            _ if let Ok(key) = DecodingKey::from_jwk(&jwk) => {
+                keys.push(Key { id: jwk.common.key_id, algorithm, key });
+            }
+            _ => {}
         }
     }
     if keys.is_empty() && short.is_empty() {
@@ -265,8 +268,8 @@ fn read_set(json: &[u8], trust: Trust) -> Result<(Vec<Key>, Vec<KeyError>), KeyE
     Ok((keys, short))
 }
 
-/// The key, if it verifies signatures of an algorithm that is accepted.
-fn usable(jwk: &Jwk) -> Option<Key> {
+/// The algorithm of the key, if it verifies signatures of one that is accepted.
+fn accepted_algorithm(jwk: &Jwk) -> Option<Algorithm> {
     let algorithm = match &jwk.algorithm {
         AlgorithmParameters::OctetKey(_) => Algorithm::HS256,
         AlgorithmParameters::RSA(_) => Algorithm::RS256,
@@ -280,25 +283,23 @@ fn usable(jwk: &Jwk) -> Option<Key> {
     };
     let common = &jwk.common;
     let signs = matches!(common.public_key_use, None | Some(PublicKeyUse::Signature));
-    if !signs || common.key_algorithm.is_some_and(|named| named != algorithm.into()) {
-        return None;
-    }
-    let key = DecodingKey::from_jwk(jwk).ok()?;
-    Some(Key { id: common.key_id.clone(), algorithm, key })
+    let agrees = common.key_algorithm.is_none_or(|named| named == algorithm.into());
+    (signs && agrees).then_some(algorithm)
+}
+
+/// The error for a shared secret that is too short. `at` is its index in the set.
+fn short_secret(jwk: &Jwk, at: usize) -> Option<KeyError> {
+    let found = match &jwk.algorithm {
+        // The library decodes no empty secret.
+        AlgorithmParameters::OctetKey(key) if key.value.is_empty() => 0,
+        _ => DecodingKey::from_jwk(jwk).ok()?.try_get_as_bytes().map_or(0, <[u8]>::len),
+    };
+    let place = || format!("without kid, number {}", at + 1);
+    let id = jwk.common.key_id.as_ref().map_or_else(place, |id| format!("{id:?}"));
+    (found < MIN_SECRET_BYTES).then_some(KeyError::ShortKey { id, found })
 }
 
 impl Key {
-    /// Checks the length of a shared secret, the one at this place of its set.
-    fn long_enough(&self, at: usize) -> Result<(), KeyError> {
-        let found = self.key.try_get_as_bytes().map_or(0, <[u8]>::len);
-        if found >= MIN_SECRET_BYTES {
-            return Ok(());
-        }
-        let place = || format!("without kid, number {}", at + 1);
-        let id = self.id.as_ref().map_or_else(place, |id| format!("{id:?}"));
-        Err(KeyError::ShortKey { id, found })
-    }
-
     fn may_have_signed(&self, header: &Header) -> bool {
         let same_key = match (&self.id, &header.kid) {
             (Some(own), Some(named)) => own == named,
@@ -319,6 +320,7 @@ pub fn sign(claims: &Claims, id: Option<&str>, secret: &[u8]) -> Result<String, 
     provider::install();
     let mut header = Header::new(Algorithm::HS256);
     header.kid = id.map(str::to_owned);
-    jsonwebtoken::encode(&header, claims, &EncodingKey::from_secret(secret))
+    EncodingKey::from_secret(secret)
+        .and_then(|key| jsonwebtoken::encode(&header, claims, &key))
         .map_err(|error| KeyError::Malformed(error.to_string()))
 }

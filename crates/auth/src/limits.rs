@@ -246,7 +246,7 @@ impl Limits {
         let rates = self.rates.load().0[operation as usize];
         let charged = accounts.iter().filter_map(|account| {
             let rate = rates[account.scope as usize];
-            Some((account.scope, account.key?, rate)).filter(|_| rate.per_minute > 0)
+            (rate.per_minute > 0).then_some((account.scope, account.key?, rate))
         });
         let mut kept = self.accounts[operation as usize].lock();
         kept.age(now);

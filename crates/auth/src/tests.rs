@@ -304,6 +304,8 @@ fn short_secrets_of_a_jwk_set_are_named() {
     let short = set(key("short", b"abc"));
     let named = KeyError::ShortKey { id: "\"short\"".to_owned(), found: 3 };
     assert_eq!(Keyring::short_keys(short.as_bytes()), [named]);
+    let named = KeyError::ShortKey { id: "\"empty\"".to_owned(), found: 0 };
+    assert_eq!(Keyring::short_keys(set(key("empty", b"")).as_bytes()), [named]);
     assert_eq!(keyring.replace(short.as_bytes(), Trust::All), Ok(1));
     let alone = json!({"keys": [key("short", b"abc")]}).to_string();
     assert_eq!(keyring.replace(alone.as_bytes(), Trust::All), Ok(0));

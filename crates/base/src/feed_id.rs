@@ -146,8 +146,8 @@ mod tests {
         for (text, feed) in [("live/demo", FeedId::from(room)), ("live/demo/480p", low)] {
             assert_eq!(text.parse::<FeedId>().unwrap(), feed);
             assert_eq!(feed.to_string(), text);
-            let bytes = postcard::to_stdvec(&feed).unwrap();
-            assert_eq!(bytes, postcard::to_stdvec(text).unwrap(), "on the wire it is its text");
+            let bytes = postcard::to_vec(&feed).unwrap();
+            assert_eq!(bytes, postcard::to_vec(text).unwrap(), "on the wire it is its text");
             assert_eq!(postcard::from_bytes::<FeedId>(&bytes).unwrap(), feed);
         }
     }

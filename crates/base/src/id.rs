@@ -523,15 +523,15 @@ mod tests {
     #[test]
     fn ids_are_validated_when_decoded() {
         let room = RoomId::parse("live/demo").unwrap();
-        let bytes = postcard::to_allocvec(&room).unwrap();
+        let bytes = postcard::to_vec(&room).unwrap();
         assert_eq!(bytes, b"\x09live/demo");
         assert_eq!(postcard::from_bytes::<RoomId>(&bytes).unwrap(), room);
         assert!(postcard::from_bytes::<RoomId>(b"\x08api/demo").is_err());
         assert!(postcard::from_bytes::<NodeId>(b"\x02O1").is_err());
         let id = ClusterId::from_bits(1);
-        let bytes = postcard::to_allocvec(&id).unwrap();
+        let bytes = postcard::to_vec(&id).unwrap();
         assert_eq!(postcard::from_bytes::<ClusterId>(&bytes).unwrap(), id);
-        assert_eq!(postcard::to_allocvec(&Epoch(300)).unwrap(), [0xac, 0x02]);
+        assert_eq!(postcard::to_vec(&Epoch(300)).unwrap(), [0xac, 0x02]);
     }
 
     proptest! {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use base::Backoff;
 use base::clock::unix_ms;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::{Instant, sleep};
 use wire::events::{
     BroadcastKey, Broadcasts, ClientInfo, CounterChange, CounterEntry, CounterResults, Cursor,

@@ -1,6 +1,6 @@
 //! Statements with their parameters, which either engine runs: logic that is written with them exists once.
 
-use rusqlite::types::ToSqlOutput;
+use rusqlite::types::Assign;
 use wire::events::ClientInfo;
 
 use crate::rows::{BadRow, Columns, signed};
@@ -77,10 +77,10 @@ impl Query {
 }
 
 impl rusqlite::ToSql for Parameter {
-    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+    fn to_sql(&self, assign: Assign) -> rusqlite::Result<()> {
         match self {
-            Self::Number(number) => number.to_sql(),
-            Self::Text(text) => text.to_sql(),
+            Self::Number(number) => number.to_sql(assign),
+            Self::Text(text) => text.to_sql(assign),
         }
     }
 }

@@ -135,7 +135,7 @@ async fn secure_backend(ca: &Path, requests: usize) -> (String, mpsc::Receiver<u
     // As some editors save it: with a byte order mark.
     std::fs::write(ca, format!("\u{feff}{}", certificate.pem())).unwrap();
     let key = rustls_pki_types::PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = wire::crypto_provider();
     let config = rustls::ServerConfig::builder_with_provider(provider);
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = config.with_single_cert(vec![certificate.der().clone()], key).unwrap();
@@ -144,7 +144,7 @@ async fn secure_backend(ca: &Path, requests: usize) -> (String, mpsc::Receiver<u
     let url = format!("https://{}/hook", listener.local_addr().unwrap());
     let (tell, connections) = mpsc::channel(16);
     tokio::spawn(async move {
-        for connection in 1.. {
+        for connection in 1..=usize::MAX {
             let (socket, _) = listener.accept().await.unwrap();
             let mut stream = acceptor.accept(socket).await.unwrap();
             for _ in 0..requests {

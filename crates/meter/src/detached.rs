@@ -29,7 +29,7 @@ impl<C: Collector + 'static> Collector for Detached<C> {
 
     fn collect(&self) -> Vec<MetricFamily> {
         let begin = |running| (running < MAX_RUNNING).then_some(running + 1);
-        if self.0.1.fetch_update(Ordering::Relaxed, Ordering::Relaxed, begin).is_err() {
+        if self.0.1.try_update(Ordering::Relaxed, Ordering::Relaxed, begin).is_err() {
             return Vec::new();
         }
         let (shared, (sender, receiver)) = (Arc::clone(&self.0), mpsc::sync_channel(1));

@@ -175,7 +175,6 @@ struct Ask {
 }
 
 /// Runs the command line of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     exit_quietly_on_closed_stdout();

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use base::Backoff;
 use bytes::Bytes;
 use media::flv::TagKind;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rtmp::client::Client;
 use tokio::{
     net::TcpStream,

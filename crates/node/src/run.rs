@@ -84,7 +84,7 @@ pub(crate) async fn run_once(sources: Sources) -> anyhow::Result<Next> {
         Some(()) = OptionFuture::from(started.node.distributor().map(Distributor::started_outdated)) => None,
     };
     if failure.is_some() || received.stop.is_cancelled() {
-        let _ = sd_notify::notify(false, &[NotifyState::Stopping]);
+        let _ = sd_notify::notify(&[NotifyState::Stopping]);
     } else {
         tracing::info!("restarting at the operator's request, or for settings that it has missed");
     }
@@ -117,7 +117,7 @@ fn advise_on_failed_start(distributed: &Store) {
 /// Tells systemd that the start is complete. Never returns.
 async fn notify_ready(facts: &Facts) {
     facts.ready_within(READY_WAIT).await;
-    if let Err(error) = sd_notify::notify(false, &[NotifyState::Ready]) {
+    if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         tracing::warn!(%error, "cannot notify systemd");
     }
     std::future::pending::<()>().await;

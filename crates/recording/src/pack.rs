@@ -141,7 +141,7 @@ pub fn decode(head: &[u8], size: u64) -> Result<Vec<Entry>> {
 
 /// Encodes a value with its length and checksum.
 pub(crate) fn frame(value: &impl Serialize) -> Bytes {
-    let body = postcard::to_stdvec(value).expect("numbers and lists can be encoded");
+    let body = postcard::to_vec(value).expect("numbers and lists can be encoded");
     let Digest { len, checksum } = Digest::of(&body);
     [&MAGIC[..], &len.to_be_bytes(), &checksum.to_be_bytes(), &body].concat().into()
 }

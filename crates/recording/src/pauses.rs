@@ -84,7 +84,7 @@ impl Switch {
 
 /// The value of the record, and its last second.
 pub(crate) fn record(pauses: &[Pause]) -> (RecordValue, u64) {
-    let value = postcard::to_stdvec(pauses).expect("numbers can be encoded");
+    let value = postcard::to_vec(pauses).expect("numbers can be encoded");
     let ended = pauses.last().filter(|last| last.until_ms != OPEN);
     (RecordValue(value.into()), ended.map_or(NEVER_EXPIRES, |last| last.until_ms / 1000 + KEPT_S))
 }

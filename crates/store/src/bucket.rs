@@ -215,7 +215,7 @@ pub(crate) fn parse<T: DeserializeOwned>(root: &str, xml: &[u8]) -> Option<T> {
     loop {
         match reader.read_event().ok()? {
             Event::Start(tag) | Event::Empty(tag) => {
-                let is_expected = tag.local_name().as_ref() == root.as_bytes();
+                let is_expected = tag.local_name().as_ref() == root;
                 return is_expected.then(|| quick_xml::de::from_reader(xml).ok())?;
             }
             Event::Eof => return None,

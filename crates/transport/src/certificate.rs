@@ -159,7 +159,7 @@ fn read(files: &TlsFiles, protocols: Protocols) -> Result<Loaded, Error> {
         path: files.cert.clone(),
         why: format!("not usable with {}: {e}", files.key.display()),
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = wire::crypto_provider();
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(unusable)?

@@ -180,7 +180,7 @@ fn connector(ca: Option<&Path>) -> Result<TlsConnector, Error> {
     if added == 0 {
         return Err(wrong("it contains no certificate".to_owned()));
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = wire::crypto_provider();
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| wrong(error.to_string()))?

@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     fn hex<T: Serialize>(message: &T) -> String {
-        let bytes = postcard::to_stdvec(message).unwrap();
+        let bytes = postcard::to_vec(message).unwrap();
         bytes.iter().map(|b| format!("{b:02x}")).collect()
     }
 

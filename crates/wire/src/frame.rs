@@ -117,7 +117,8 @@ pub fn length_prefix(bytes: usize) -> Result<Bytes, Error> {
 /// serialised, which is a bug in its type.
 pub fn encode_message<T: Serialize>(what: &'static str, message: &T) -> Result<Bytes, Error> {
     // Room for the longest length is left in front, and what it does not need is cut off again.
-    let mut buffer = postcard::to_extend(message, vec![0; MAX_LENGTH_BYTES])
+    let mut buffer = vec![0; MAX_LENGTH_BYTES];
+    postcard::to_extend(message, &mut buffer)
         .map_err(|error| Error::invalid(what, error.to_string()))?;
     let mut length = [0; MAX_LENGTH_BYTES];
     let used = write_length(buffer.len() - MAX_LENGTH_BYTES, &mut length)?;
@@ -132,7 +133,7 @@ pub fn encode_message<T: Serialize>(what: &'static str, message: &T) -> Result<B
 /// # Errors
 /// As [`encode_message`].
 pub fn encode_body<T: Serialize>(what: &'static str, message: &T) -> Result<Bytes, Error> {
-    let body = postcard::to_stdvec(message).map_err(|e| Error::invalid(what, e.to_string()))?;
+    let body = postcard::to_vec(message).map_err(|e| Error::invalid(what, e.to_string()))?;
     length_prefix(body.len())?;
     Ok(Bytes::from(body))
 }
@@ -143,7 +144,7 @@ pub fn encode_body<T: Serialize>(what: &'static str, message: &T) -> Result<Byte
 /// [`Error::Invalid`] if the bytes are not such a message or some are left over.
 pub fn decode_message<T: DeserializeOwned>(what: &'static str, frame: &[u8]) -> Result<T, Error> {
     let (message, rest) = postcard::take_from_bytes(frame)
-        .map_err(|error| Error::invalid(what, error.to_string()))?;
+        .map_err(|error| Error::invalid(what, format!("{error:?}")))?;
     if rest.is_empty() {
         Ok(message)
     } else {

@@ -53,14 +53,14 @@ impl Hello {
     pub fn negotiate(&self, frame: &[u8], certified: &NodeId) -> Result<(Self, u16), Error> {
         // The versions alone first: what follows them may be of a version not known here.
         let (wire, _) = postcard::take_from_bytes::<VersionRange>(frame)
-            .map_err(|error| refused(CloseCode::BadHello, format!("no versions: {error}")))?;
+            .map_err(|error| refused(CloseCode::BadHello, format!("no versions: {error:?}")))?;
         let common = self.wire.highest_common(wire);
         let Some(version) = common.filter(|common| !version::UNRELEASED.contains(common)) else {
             let why = format!("this node speaks wire versions {}, the peer {wire}", self.wire);
             return Err(refused(CloseCode::Incompatible, why));
         };
         let (theirs, _later_fields) = postcard::take_from_bytes::<Self>(frame)
-            .map_err(|error| refused(CloseCode::BadHello, error.to_string()))?;
+            .map_err(|error| refused(CloseCode::BadHello, format!("{error:?}")))?;
         if theirs.software.len() > MAX_SOFTWARE_BYTES
             || theirs.software.chars().any(char::is_control)
         {
@@ -162,7 +162,7 @@ mod tests {
             "3030303030303030303030303030303030303030303030303030303030306666", // its id
             "0101",                                                             // render 1 to 1
         );
-        let bytes = postcard::to_allocvec(&hello()).unwrap();
+        let bytes = postcard::to_vec(&hello()).unwrap();
         assert_eq!(hex(&bytes), expected);
         assert!(bytes.len() < MAX_HELLO_BYTES);
     }
@@ -181,14 +181,14 @@ mod tests {
         let ours = Hello { wire: WIRE_VERSIONS, ..hello() };
         let agrees = |&newest: &u16| {
             let theirs = Hello { wire: VersionRange { oldest: 1, newest }, ..hello() };
-            ours.negotiate(&postcard::to_allocvec(&theirs).unwrap(), &ours.node).is_ok()
+            ours.negotiate(&postcard::to_vec(&theirs).unwrap(), &ours.node).is_ok()
         };
         assert_eq!(Vec::from_iter((1..=version::CURRENT).filter(agrees)), [2, 3, 11, 12]);
     }
 
     #[test]
     fn fields_of_later_versions_are_ignored() {
-        let mut bytes = postcard::to_allocvec(&hello()).unwrap();
+        let mut bytes = postcard::to_vec(&hello()).unwrap();
         bytes.extend_from_slice(b"more to come");
         let (theirs, version) = hello().negotiate(&bytes, &NodeId::new("e1").unwrap()).unwrap();
         assert_eq!((theirs, version), (hello(), 2));
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn incompatible_hello_is_rejected_with_a_reason() {
         let ours = hello();
-        let frame = |hello: &Hello| postcard::to_allocvec(hello).unwrap();
+        let frame = |hello: &Hello| postcard::to_vec(hello).unwrap();
 
         // Only versions can be read of a hello from the far future.
         let (code, reason) = refusal(&ours, b"\x07\x09\xff\xff", "e1");
@@ -239,7 +239,7 @@ mod tests {
                 cluster: cluster.map(ClusterId::from_bits),
                 render: wire,
             };
-            let bytes = postcard::to_allocvec(&sent).unwrap();
+            let bytes = postcard::to_vec(&sent).unwrap();
             prop_assert!(bytes.len() <= MAX_HELLO_BYTES);
             let (read, version) = sent.negotiate(&bytes, &sent.node).unwrap();
             prop_assert_eq!(version, wire.newest);

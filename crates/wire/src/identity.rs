@@ -177,10 +177,10 @@ impl Identity {
     /// [`IdentityError::Tls`] if the TLS library refuses what was accepted before.
     pub fn server_config(&self) -> Result<rustls::ServerConfig, IdentityError> {
         let roots = Arc::clone(&self.inner.roots);
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, crate::crypto_provider())
             .build()
             .map_err(|error| IdentityError::Tls { why: error.to_string() })?;
-        let mut config = rustls::ServerConfig::builder_with_provider(provider())
+        let mut config = rustls::ServerConfig::builder_with_provider(crate::crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_client_cert_verifier(verifier)
             .with_single_cert(self.inner.chain.clone(), self.inner.key.clone_key())?;
@@ -199,7 +199,7 @@ impl Identity {
     /// [`IdentityError::Tls`] if the TLS library refuses what was accepted before.
     pub fn client_config(&self) -> Result<rustls::ClientConfig, IdentityError> {
         let roots = Arc::clone(&self.inner.roots);
-        let mut config = rustls::ClientConfig::builder_with_provider(provider())
+        let mut config = rustls::ClientConfig::builder_with_provider(crate::crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_root_certificates(roots)
             .with_client_auth_cert(self.inner.chain.clone(), self.inner.key.clone_key())?;
@@ -262,9 +262,12 @@ impl Identity {
         let roots = Arc::clone(&self.inner.roots);
         let (leaf, intermediates) = (&self.inner.chain[0], &self.inner.chain[1..]);
         let now = UnixTime::now();
-        let servers = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), provider())
-            .build()
-            .map_err(|error| IdentityError::Tls { why: error.to_string() })?;
+        let servers = WebPkiServerVerifier::builder_with_provider(
+            Arc::clone(&roots),
+            crate::crypto_provider(),
+        )
+        .build()
+        .map_err(|error| IdentityError::Tls { why: error.to_string() })?;
         let name = ServerName::try_from(self.inner.node.as_str())
             .map_err(|error| IdentityError::Tls { why: error.to_string() })?;
         rustls::client::danger::ServerCertVerifier::verify_server_cert(
@@ -276,7 +279,7 @@ impl Identity {
             now,
         )
         .map_err(refusal)?;
-        let clients = WebPkiClientVerifier::builder_with_provider(roots, provider())
+        let clients = WebPkiClientVerifier::builder_with_provider(roots, crate::crypto_provider())
             .build()
             .map_err(|error| IdentityError::Tls { why: error.to_string() })?;
         clients.verify_client_cert(leaf, intermediates, now).map_err(refusal)?;
@@ -430,12 +433,6 @@ impl From<rustls::Error> for IdentityError {
             other => Self::Tls { why: other.to_string() },
         }
     }
-}
-
-/// The cryptography of every TLS in this crate. Named, never the process default: which one a
-/// process installs must not change what a node can talk to.
-fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// The three parts of an identity.

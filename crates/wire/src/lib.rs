@@ -31,6 +31,7 @@ pub mod audience;
 pub mod contribute;
 pub mod control;
 pub mod credentials;
+mod crypto;
 pub mod egress;
 pub mod endpoint;
 pub mod envelope;
@@ -58,6 +59,7 @@ pub use base::{
     ClusterId, Epoch, FeedId, Generation, IdError, MAX_RENDITION_BYTES, NodeId, Region, Rendition,
     RoomId, file_version, id, system_certificates, text_file, trace,
 };
+pub use crypto::crypto_provider;
 pub use endpoint::{Endpoint, Limits, Peer, metrics, service};
 pub use error::Error;
 pub use extensible::Extensible;

@@ -207,7 +207,7 @@ impl NodeRequest {
     /// `request`, to be passed on to `to`.
     #[must_use]
     pub fn relayed(to: NodeId, request: &Self) -> Self {
-        Self::Relayed { to, request: postcard::to_stdvec(request).unwrap_or_default().into() }
+        Self::Relayed { to, request: postcard::to_vec(request).unwrap_or_default().into() }
     }
 }
 
@@ -527,7 +527,7 @@ mod tests {
     use crate::health::Severity;
 
     fn hex<T: Serialize>(message: &T) -> String {
-        let bytes = postcard::to_allocvec(message).unwrap();
+        let bytes = postcard::to_vec(message).unwrap();
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
@@ -733,12 +733,12 @@ mod tests {
     fn largest_messages_fit_their_limits() {
         let room = RoomId::new(&"a".repeat(64), &"b".repeat(64)).unwrap();
         let rooms = NodeRequest::Rooms { rooms: vec![room; MAX_ROOMS] };
-        assert!(postcard::to_allocvec(&rooms).unwrap().len() <= MAX_NODE_REQUEST_BYTES);
+        assert!(postcard::to_vec(&rooms).unwrap().len() <= MAX_NODE_REQUEST_BYTES);
         let facts = NodeResponse::Rooms { facts: vec![Some(longest()); MAX_ROOMS] };
-        assert!(postcard::to_allocvec(&facts).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
+        assert!(postcard::to_vec(&facts).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
         let rooms = vec![Some((longest(), Some(stream(u64::MAX)))); MAX_ROOMS];
         let streams = NodeResponse::Streams { rooms };
-        assert!(postcard::to_allocvec(&streams).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
+        assert!(postcard::to_vec(&streams).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
         let text = clip(&"\u{1}".repeat(MAX_TEXT_BYTES));
         let admission = Admission { key: Some(KeyId(u64::MAX)), user: Some(text.clone()) };
         let (code, title) = ("c".repeat(32), Some(text.clone()));
@@ -756,13 +756,13 @@ mod tests {
         };
         let reports =
             NodeResponse::RoomReports { rooms: vec![Some(Extensible(report)); MAX_ROOMS] };
-        assert!(postcard::to_allocvec(&reports).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
+        assert!(postcard::to_vec(&reports).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
         let count = Count { protocol: Protocol(9), client: ClientKind(9), viewers: u32::MAX };
         let region = Region::new(&"r".repeat(63)).unwrap();
         let groups = vec![(region, count); MAX_GROUPS];
         let viewers = Some(ViewerStats { groups, ..ViewerStats::default() });
         let viewers = NodeResponse::Viewers { viewers };
-        assert!(postcard::to_allocvec(&viewers).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
+        assert!(postcard::to_vec(&viewers).unwrap().len() <= MAX_NODE_RESPONSE_BYTES);
     }
 
     #[test]

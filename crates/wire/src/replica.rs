@@ -374,7 +374,7 @@ mod tests {
     }
 
     fn hex<T: Serialize>(message: &T) -> String {
-        let bytes = postcard::to_stdvec(message).unwrap();
+        let bytes = postcard::to_vec(message).unwrap();
         bytes.iter().map(|b| format!("{b:02x}")).collect()
     }
 

@@ -126,7 +126,7 @@ mod tests {
             Span { viewer: id, from_age_ms: age, until_age_ms: age, is_last: true };
             MAX_BATCH
         ];
-        let bytes = postcard::to_stdvec(&NodeRequest::Sessions(Report { claims, spans })).unwrap();
+        let bytes = postcard::to_vec(&NodeRequest::Sessions(Report { claims, spans })).unwrap();
         assert!(bytes.len() <= MAX_NODE_REQUEST_BYTES, "{}", bytes.len());
     }
 }

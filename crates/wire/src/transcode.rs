@@ -74,10 +74,10 @@ mod tests {
     fn messages_keep_their_bytes() {
         let room = RoomId::parse("a/b").unwrap();
         let job = Job { room, width: 4, height: 2, kbps: 300, frame_rate_milli: 9 };
-        assert_eq!(postcard::to_stdvec(&job).unwrap(), b"\x03a/b\x04\x02\xac\x02\x09");
+        assert_eq!(postcard::to_vec(&job).unwrap(), b"\x03a/b\x04\x02\xac\x02\x09");
         let job = AudioJob { room: job.room, is_flv: true, kbps: 64 };
-        assert_eq!(postcard::to_stdvec(&job).unwrap(), b"\x03a/b\x01\x40");
+        assert_eq!(postcard::to_vec(&job).unwrap(), b"\x03a/b\x01\x40");
         let replies = [Reply::Accepted, Reply::Output("x".into()), Reply::Failed("y".into())];
-        assert_eq!(postcard::to_stdvec(&replies).unwrap(), b"\x00\x01\x01x\x02\x01y");
+        assert_eq!(postcard::to_vec(&replies).unwrap(), b"\x00\x01\x01x\x02\x01y");
     }
 }

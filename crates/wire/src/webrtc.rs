@@ -116,19 +116,16 @@ mod tests {
             Opus::Unavailable("x".into()),
             Opus::Packet { time: 9, data: "y".into() },
         ];
-        assert_eq!(postcard::to_stdvec(&opus).unwrap(), b"\x00\x01\x01x\x02\x09\x01y");
+        assert_eq!(postcard::to_vec(&opus).unwrap(), b"\x00\x01\x01x\x02\x09\x01y");
         let room = RoomId::parse("a/b").unwrap();
         let change = Change::Patch { if_match: None, fragment: "f".into() };
         let patch = Signal::Session { room: room.clone(), secret: "s".into(), change };
-        assert_eq!(postcard::to_stdvec(&patch).unwrap(), b"\x01\x03a/b\x01s\x03\x00\x01f");
+        assert_eq!(postcard::to_vec(&patch).unwrap(), b"\x01\x03a/b\x01s\x03\x00\x01f");
         let (peer, [offer, query, agent]) =
             (([1, 2, 3, 4], 5).into(), ["o", "q", "u"].map(String::from));
         let publish = Signal::Publish(Publish { room, offer, token: None, query, peer, agent });
         let bytes = b"\x00\x03a/b\x01o\x00\x01q\x00\x01\x02\x03\x04\x05\x01u";
-        assert_eq!(postcard::to_stdvec(&publish).unwrap(), bytes);
-        assert_eq!(
-            postcard::to_stdvec(&Response::new(204, "b")).unwrap(),
-            b"\xcc\x01\x01b\x00\x00"
-        );
+        assert_eq!(postcard::to_vec(&publish).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&Response::new(204, "b")).unwrap(), b"\xcc\x01\x01b\x00\x00");
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use cluster::{NodeState, RoomWatch};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt as _;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use wire::NodeId;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use base::Backoff;
 use cluster::{Grant, RoomWatch};
 use futures_util::future::BoxFuture;
-use rand::Rng;
+use rand::RngExt as _;
 use replication::{End, Error, Input, Receiver};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, debug, info, info_span, warn};

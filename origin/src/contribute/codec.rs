@@ -42,7 +42,7 @@ impl Encoder {
                 let message = MediaMessage { kind: MediaKind::Packet, timestamp_ms: 0, payload };
                 let mut head = Vec::with_capacity(32);
                 head.extend_from_slice(&message.header());
-                let head = postcard::to_extend(packet, head).expect("a vector has room");
+                postcard::to_extend(packet, &mut head).expect("a vector has room");
                 return [head.into(), message.payload];
             }
             IngestMessage::Packet(packet) => {
@@ -128,7 +128,7 @@ fn packet(payload: &Bytes) -> Result<Packet, MediaMessageError> {
 pub(crate) mod tests {
     use media::packet::{Hints, Timing, Unusable, Uplink};
     use media::track::TrackId;
-    use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
     use super::*;
 

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use media::packet::Packet;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use replication::injected_bugs::{Bug, inject};
 
 use self::check::Checker;

@@ -90,8 +90,8 @@ async fn replay_segments(edge: SocketAddr) -> Result<BTreeSet<String>> {
 /// An encoder that connects again when it is cut off, to the next origin.
 fn encoder(origins: [SocketAddr; 3]) -> JoinHandle<()> {
     tokio::spawn(async move {
-        for turn in 0.. {
-            if let Ok(mut publisher) = Publisher::connect(origins[turn % 3], "live", "a").await {
+        for origin in origins.into_iter().cycle() {
+            if let Ok(mut publisher) = Publisher::connect(origin, "live", "a").await {
                 let _ = publisher.send(Duration::from_secs(3600)).await;
             }
             sleep(Duration::from_millis(100)).await;

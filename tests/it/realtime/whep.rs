@@ -60,7 +60,7 @@ async fn lost_video_packets_are_retransmitted() -> Result<()> {
     let mut received = BTreeSet::new();
     while received.len() < 700 {
         let packet = timeout(PATIENCE, viewer.player.next()).await??;
-        received.extend(Some(packet.sequence).filter(|_| packet.kind == Kind::Video));
+        received.extend((packet.kind == Kind::Video).then_some(packet.sequence));
     }
     let settled = Vec::from_iter(received.into_iter().skip(100).take(400));
     ensure!(settled[399] - settled[0] == 399, "{settled:?}");

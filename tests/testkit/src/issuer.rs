@@ -61,7 +61,7 @@ impl Issuer {
         let chain = CertificateDer::pem_file_iter(certs.join("id.pem"))?;
         let chain = chain.collect::<Result<Vec<_>, _>>()?;
         let key = PrivateKeyDer::from_pem_file(certs.join("id.key"))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = wire::crypto_provider();
         let tls = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()

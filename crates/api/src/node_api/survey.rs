@@ -149,7 +149,7 @@ impl NodeApi {
             Some(peer) => peer,
             None => self.inner.links.get(id, address).await.ok()?,
         };
-        let request = Some(NodeRequest::DialBack).filter(|_| peer.version() >= V0_3)?;
+        let request = (peer.version() >= V0_3).then_some(NodeRequest::DialBack)?;
         match exchange(&peer, &request, DIAL_BACK_TIMEOUT).await.ok()? {
             NodeResponse::DialledBack { error } => {
                 Some(error.as_deref().map(clip).map_or(Ok(()), Err))
@@ -203,7 +203,7 @@ impl Inner {
 
 /// This node's address, as `peer` sees it.
 pub async fn source_address(peer: &Peer) -> Option<IpAddr> {
-    let request = Some(NodeRequest::SourceAddress).filter(|_| peer.version() >= V0_3)?;
+    let request = (peer.version() >= V0_3).then_some(NodeRequest::SourceAddress)?;
     match exchange(peer, &request, RESPONSE_TIMEOUT).await.ok()? {
         NodeResponse::SourceAddress { ip } => ip,
         _ => None,

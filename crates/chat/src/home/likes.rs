@@ -53,7 +53,7 @@ impl StoredLikes {
 
     /// Returns whether the record is stored.
     pub(super) async fn write(&self, client: &Client, room: &RoomId) -> bool {
-        let Ok(value) = postcard::to_stdvec(self) else { return false };
+        let Ok(value) = postcard::to_vec(self) else { return false };
         let (value, until_s) = (Some(RecordValue(value.into())), base::clock::unix_s() + KEPT_S);
         let written =
             client.set_record_until(room, RecordKind::LIKES, RECORD_ID, value, until_s, 1);
@@ -68,6 +68,6 @@ mod tests {
     #[test]
     fn largest_table_fits_a_record() {
         let likes = StoredLikes::new(u64::MAX, vec![(u64::MAX, u64::MAX); 1024]);
-        assert!(postcard::to_stdvec(&likes).unwrap().len() <= wire::control::MAX_RECORD_BYTES);
+        assert!(postcard::to_vec(&likes).unwrap().len() <= wire::control::MAX_RECORD_BYTES);
     }
 }

@@ -309,19 +309,19 @@ impl Entry {
             Self::Key { key, value, version, until_unix_ms, floor } => {
                 let head = Head::Key { key, value, version, until_unix_ms };
                 match floor {
-                    Some(floor) => postcard::to_stdvec(&(head, floor)),
-                    None => postcard::to_stdvec(&head),
+                    Some(floor) => postcard::to_vec(&(head, floor)),
+                    None => postcard::to_vec(&head),
                 }
             }
             Self::Sanction { summary, penalties } => {
                 let callers = Vec::from_iter(penalties.iter().map(|it| it.caller.clone()));
                 match callers.iter().any(Option::is_some) {
-                    true => postcard::to_stdvec(&(Head::Sanction(summary), penalties, callers)),
-                    false => postcard::to_stdvec(&(Head::Sanction(summary), penalties)),
+                    true => postcard::to_vec(&(Head::Sanction(summary), penalties, callers)),
+                    false => postcard::to_vec(&(Head::Sanction(summary), penalties)),
                 }
             }
-            Self::LastRemoval(removal) => postcard::to_stdvec(&Head::LastRemoval(removal)),
-            Self::Staff(uid, member) => postcard::to_stdvec(&Head::Staff(uid, member)),
+            Self::LastRemoval(removal) => postcard::to_vec(&Head::LastRemoval(removal)),
+            Self::Staff(uid, member) => postcard::to_vec(&Head::Staff(uid, member)),
         }
         .expect("strings and numbers always serialise")
     }

@@ -42,7 +42,7 @@ impl Tls {
         if roots.is_empty() {
             return Err(wrong("contains no certificate".to_owned()));
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = wire::crypto_provider();
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| wrong(error.to_string()))?

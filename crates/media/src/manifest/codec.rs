@@ -21,7 +21,8 @@ pub const MAX_ENTRY_BYTES: usize = 64 * 1024;
 /// # Errors
 /// [`Error::TooLarge`] when it is over [`MAX_ENTRY_BYTES`].
 pub fn encode(entry: &Entry) -> Result<Bytes, Error> {
-    let out = postcard::to_extend(entry, vec![MANIFEST_VERSION])
+    let mut out = vec![MANIFEST_VERSION];
+    postcard::to_extend(entry, &mut out)
         .map_err(|e| Error::invalid("manifest entry", e.to_string()))?;
     check_len(out.len())?;
     Ok(Bytes::from(out))
@@ -39,7 +40,7 @@ pub fn decode(bytes: &[u8]) -> Result<Entry, Error> {
         return Err(Error::Unsupported { what: "manifest version", name: version.to_string() });
     }
     let (entry, rest) = postcard::take_from_bytes::<Entry>(rest)
-        .map_err(|e| Error::invalid("manifest entry", e.to_string()))?;
+        .map_err(|e| Error::invalid("manifest entry", format!("{e:?}")))?;
     if !rest.is_empty() {
         return Err(Error::invalid("manifest entry", format!("{} trailing bytes", rest.len())));
     }

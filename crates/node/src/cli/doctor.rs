@@ -84,7 +84,7 @@ fn stores(client: &Client, status: &Cluster) -> Vec<Finding> {
         ("recording store", "/api/v1/recordings?limit=1", "see docs/operate/recording-stores.md");
     // A ledger that takes no writes is an error already.
     let mut faults = status.nodes.iter().flat_map(|node| &node.faults);
-    let ledger = Some(ledger).filter(|_| faults.all(|fault| fault.subject != ledger::probe::NAME));
+    let ledger = faults.all(|fault| fault.subject != ledger::probe::NAME).then_some(ledger);
     let stores = ledger.into_iter().chain(status.recordings.as_ref().map(|_| recordings));
     let check = |(name, path, remedy)| match client.get::<Value>(path) {
         Ok(_) => Check::Stores.ok(format!("the {name} responds")),

@@ -267,7 +267,7 @@ fn settings(wanted: Settings, sources: Sources) -> anyhow::Result<()> {
         ("room", Some(room.to_string())),
         ("retention_s", retention_s.map(|s| s.to_string())),
     ]);
-    if !preview.allows(&client, Some(&*tried).filter(|_| reset || retention.is_some()), ask.json)? {
+    if !preview.allows(&client, (reset || retention.is_some()).then_some(&*tried), ask.json)? {
         return Ok(());
     }
     if reset {

@@ -24,8 +24,8 @@ pub(super) fn execute(command: Records, sources: Sources) -> anyhow::Result<()> 
     let client = Client::new(&ask, sources)?;
     let Some(room) = room else { return list_rooms(&client, &ask) };
     let path = format!("/api/v1/rooms/{room}/records");
-    for record in remove.chunks_exact(2) {
-        let [kind, id] = [0, 1].map(|at| utf8_percent_encode(&record[at], NON_ALPHANUMERIC));
+    for record in remove.as_chunks::<2>().0 {
+        let [kind, id] = record.each_ref().map(|text| utf8_percent_encode(text, NON_ALPHANUMERIC));
         client.delete(&format!("{path}?kind={kind}&id={id}"))?;
     }
     let found: view::RoomRecords = client.get(&path)?;

@@ -70,7 +70,7 @@ impl Room {
     async fn publish(self: Arc<Self>, kbit: u64) {
         let size = usize::try_from(kbit * 250 / (SEGMENT_FRAMES - 1 + KEY_WEIGHT)).unwrap();
         let key_frame = Bytes::from(vec![0; size * KEY_WEIGHT as usize]);
-        for number in 0.. {
+        for number in 0..u64::MAX {
             let dts = number * FRAME_TICKS;
             sleep_until(self.published_at(dts)).await;
             if number % PART_FRAMES == 0 {

@@ -28,7 +28,10 @@ impl Server {
     }
 
     fn client(&self) -> TlsConnector {
-        let config = ClientConfig::builder().with_root_certificates(self.roots.clone());
+        let config = ClientConfig::builder_with_provider(wire::crypto_provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(self.roots.clone());
         Arc::new(config.with_no_client_auth()).into()
     }
 

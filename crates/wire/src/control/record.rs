@@ -126,6 +126,6 @@ impl Source {
     /// The value of its record.
     #[must_use]
     pub fn to_value(&self) -> RecordValue {
-        RecordValue(postcard::to_stdvec(self).expect("an enum and a string can be encoded").into())
+        RecordValue(postcard::to_vec(self).expect("an enum and a string can be encoded").into())
     }
 }

@@ -62,7 +62,7 @@ fn hex(bytes: &[u8]) -> String {
 
 #[track_caller]
 fn pinned<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T, expected: &str) {
-    let bytes = postcard::to_allocvec(value).unwrap();
+    let bytes = postcard::to_vec(value).unwrap();
     assert_eq!(hex(&bytes), expected, "{value:?}");
     assert_eq!(&postcard::from_bytes::<T>(&bytes).unwrap(), value);
 }
@@ -378,7 +378,7 @@ fn largest_subscriber_report_fits_a_request() {
     let node = NodeId::new(&"d".repeat(63)).unwrap();
     let request =
         Request::Subscribers { node, after, upto, subscribers: vec![count; MAX_SUBSCRIBER_COUNTS] };
-    let bytes = postcard::to_stdvec(&RequestFrame { id: u64::MAX, request }).unwrap();
+    let bytes = postcard::to_vec(&RequestFrame { id: u64::MAX, request }).unwrap();
     assert!(bytes.len() <= MAX_REQUEST_BYTES, "{}", bytes.len());
 }
 

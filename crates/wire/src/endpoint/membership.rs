@@ -112,8 +112,8 @@ mod tests {
     async fn only_another_lineage_is_refused() {
         let membership = Membership::default();
         membership.set_lineage(OURS);
-        let frame = |lineage| postcard::to_stdvec(&(hello(Some(OTHER)), lineage)).unwrap();
-        let of_older_build = postcard::to_stdvec(&hello(Some(OTHER))).unwrap();
+        let frame = |lineage| postcard::to_vec(&(hello(Some(OTHER)), lineage)).unwrap();
+        let of_older_build = postcard::to_vec(&hello(Some(OTHER))).unwrap();
         for accepted in [frame(Some(OURS)), frame(None), of_older_build] {
             assert_eq!((membership.check(&accepted), membership.stranger()), (Ok(()), None));
         }
@@ -126,7 +126,7 @@ mod tests {
     #[tokio::test]
     async fn empty_node_notices_a_voter_of_an_older_build() {
         let membership = Membership::default();
-        membership.check(&postcard::to_stdvec(&hello(Some(OTHER))).unwrap()).unwrap();
+        membership.check(&postcard::to_vec(&hello(Some(OTHER))).unwrap()).unwrap();
         assert_eq!(membership.stranger().unwrap().1, OTHER);
     }
 }

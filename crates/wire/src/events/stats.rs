@@ -212,6 +212,6 @@ mod tests {
     fn counts_keep_their_released_encoding() {
         let mut counts = RoomCounts { joins: 1, errors: 2, ..RoomCounts::default() };
         counts.watch(Protocol(9), 3);
-        assert_eq!(postcard::to_allocvec(&counts).unwrap(), [&[1][..], &[0; 17], &[2]].concat());
+        assert_eq!(postcard::to_vec(&counts).unwrap(), [&[1][..], &[0; 17], &[2]].concat());
     }
 }

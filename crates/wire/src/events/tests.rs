@@ -4,7 +4,7 @@ use super::*;
 use crate::frame::{decode_message, encode_message};
 
 fn hex<T: Serialize>(message: &T) -> String {
-    let bytes = postcard::to_stdvec(message).unwrap();
+    let bytes = postcard::to_vec(message).unwrap();
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
@@ -99,10 +99,7 @@ fn response_encoding_is_stable() {
 
 #[test]
 fn oversized_text_does_not_decode() {
-    let mut long = postcard::to_stdvec(&(0_u64, 1_u32, vec![0_u8; 0])).unwrap();
-    long.clear();
-    let text = "x".repeat(129);
-    postcard::to_io(&text, &mut long).unwrap();
+    let long = postcard::to_vec(&"x".repeat(129)).unwrap();
     assert!(decode_message::<Id>("id", &long).is_err());
     let frame = encode_message("id", &"x".repeat(128)).unwrap();
     assert_eq!(frame.len(), 2 + 2 + 128);

@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 pub use self::token::{
     Fingerprint, InvalidJoinToken, Invitation, JoinToken, POD_TOKEN, key_of, roles_of,
 };
-use super::{Identity, IdentityError, LeafInfo, PemSource, provider};
+use super::{Identity, IdentityError, LeafInfo, PemSource};
 pub use crate::credentials::SettingValue;
 use crate::{
     NodeId,
@@ -198,7 +198,7 @@ pub fn server_config(
 ) -> Result<rustls::ServerConfig, IdentityError> {
     let mut chain = identity.inner.chain.clone();
     chain.extend(PemSource::read(ca)?.certificates()?);
-    let mut config = rustls::ServerConfig::builder_with_provider(provider())
+    let mut config = rustls::ServerConfig::builder_with_provider(crate::crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
         .with_single_cert(chain, identity.inner.key.clone_key())?;
@@ -216,7 +216,7 @@ pub fn client_config(
     ca: Fingerprint,
     protocol: &[u8],
 ) -> Result<rustls::ClientConfig, IdentityError> {
-    let mut config = rustls::ClientConfig::builder_with_provider(provider())
+    let mut config = rustls::ClientConfig::builder_with_provider(crate::crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(PinnedCaVerifier { ca }))
@@ -247,9 +247,10 @@ impl ServerCertVerifier for PinnedCaVerifier {
             ca.ok_or_else(|| general("the node does not belong to the cluster of this token"))?;
         let mut roots = RootCertStore::empty();
         roots.add(ca.clone().into_owned())?;
-        let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider())
-            .build()
-            .map_err(|error| general(&error.to_string()))?;
+        let inner =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), crate::crypto_provider())
+                .build()
+                .map_err(|error| general(&error.to_string()))?;
         // Any node of the cluster that has the CA's key may sign: its own name is the right one.
         let info = LeafInfo::read(end_entity).map_err(|why| general(&why))?;
         let node =
@@ -265,7 +266,7 @@ impl ServerCertVerifier for PinnedCaVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = provider().signature_verification_algorithms;
+        let algorithms = crate::crypto_provider().signature_verification_algorithms;
         rustls::crypto::verify_tls12_signature(message, cert, dss, &algorithms)
     }
 
@@ -275,12 +276,12 @@ impl ServerCertVerifier for PinnedCaVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = provider().signature_verification_algorithms;
+        let algorithms = crate::crypto_provider().signature_verification_algorithms;
         rustls::crypto::verify_tls13_signature(message, cert, dss, &algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
+        crate::crypto_provider().signature_verification_algorithms.supported_schemes()
     }
 }
 

@@ -220,7 +220,7 @@ mod tests {
     );
 
     fn received(json: &str) -> RoomReport {
-        let frame = postcard::to_allocvec(&(22_u8, [Some(json)].as_slice())).unwrap();
+        let frame = postcard::to_vec(&(22_u8, [Some(json)].as_slice())).unwrap();
         let response: NodeResponse = postcard::from_bytes(&frame).unwrap();
         response.into_reports().unwrap().remove(0).unwrap()
     }
@@ -241,7 +241,7 @@ mod tests {
         let exchange = |request: NodeRequest| {
             let response =
                 request.respond_with_reports(|room| (room.name() == "a").then(|| full.clone()));
-            let frame = postcard::to_allocvec(&response.unwrap()).unwrap();
+            let frame = postcard::to_vec(&response.unwrap()).unwrap();
             let mut reports =
                 postcard::from_bytes::<NodeResponse>(&frame).unwrap().into_reports().unwrap();
             assert_eq!(reports.pop(), Some(None));

@@ -194,7 +194,7 @@ impl Raw {
         address: SocketAddr,
         name: &str,
     ) -> Result<(quinn::Endpoint, quinn::Connection), quinn::ConnectionError> {
-        let builder = rustls::ClientConfig::builder_with_provider(provider())
+        let builder = rustls::ClientConfig::builder_with_provider(wire::crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()
             .with_root_certificates(roots(ca_pem));
@@ -231,7 +231,7 @@ impl Raw {
 
     /// Listens with the certificate given, demanding none.
     pub(crate) fn listen(cert: &RawCert) -> quinn::Endpoint {
-        let mut tls = rustls::ServerConfig::builder_with_provider(provider())
+        let mut tls = rustls::ServerConfig::builder_with_provider(wire::crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()
             .with_no_client_auth()
@@ -242,10 +242,6 @@ impl Raw {
         let config = quinn::ServerConfig::with_crypto(Arc::new(crypto));
         quinn::Endpoint::server(config, "127.0.0.1:0".parse().unwrap()).unwrap()
     }
-}
-
-fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn roots(pem: &str) -> rustls::RootCertStore {

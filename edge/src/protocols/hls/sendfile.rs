@@ -190,7 +190,7 @@ impl CachedFile {
 fn on_disk(len: usize, buffers: &[Bytes]) -> Option<(File, OnDisk)> {
     let more = |bytes: usize| (bytes + len <= MAX_DISK_BYTES).then_some(bytes + len);
     let on_disk = DISK_BYTES
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, more)
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, more)
         .ok()
         .map(|_| OnDisk(len))?;
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
@@ -218,7 +218,7 @@ struct Counted;
 impl Counted {
     fn new() -> Option<Self> {
         let more = |files| (files < *FILE_BUDGET).then_some(files + 1);
-        FILES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok().map(|_| Self)
+        FILES.try_update(Ordering::Relaxed, Ordering::Relaxed, more).ok().map(|_| Self)
     }
 }
 

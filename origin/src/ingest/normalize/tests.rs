@@ -13,7 +13,7 @@ use media::manifest::{Config, Entry, Epoch};
 use media::segmenter::{Identity, Now, Output, Segmenter, Settings};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 
 use super::*;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use media::feed::{Feed, Limits, LogCursor};
 use media::frame::Frame;
 use media::manifest::{Entry, Msn, SegmentOpen, encode};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use replication::{Error, Event, Input, Receiver, SegmentReceiver, Upstream, first_frame};
 use wire::replica::{BEAT_INTERVAL_MS, FromHome, SegmentHeader};

@@ -1,7 +1,7 @@
 //! Handoff of a room that its home gives up in order, as [`crate::registry`] does it.
 
 use media::feed::Feed;
-use rand::Rng as _;
+use rand::RngExt as _;
 use replication::position;
 use wire::replica::Resume;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster::Grant;
 use media::segmenter::ABSENCE_MS;
-use rand::Rng as _;
+use rand::RngExt as _;
 use replication::SegmentReceiver;
 use wire::{NodeId, RoomId};
 

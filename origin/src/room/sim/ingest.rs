@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use media::packet::Packet;
-use rand::Rng as _;
+use rand::RngExt as _;
 use wire::version::{V0_1, V0_2};
 
 use super::super::core::Decision;

@@ -1,6 +1,6 @@
 //! Faults of a run, and their effects.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 use super::edge::Edge;

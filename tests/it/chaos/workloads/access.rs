@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use testkit::eventually;
 use testkit::member::{Closed, Member};

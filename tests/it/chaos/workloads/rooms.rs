@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use events::order::{Order, ShopKey};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use testkit::member::Member;
 use tokio::time::{sleep, timeout};

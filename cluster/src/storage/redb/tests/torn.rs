@@ -7,8 +7,8 @@
 use std::sync::{Arc, Mutex};
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
-use redb::StorageBackend;
+use rand::{RngExt as _, SeedableRng as _};
+use redb::{BackendError, StorageBackend};
 
 use super::*;
 
@@ -86,11 +86,11 @@ impl TornFile {
 }
 
 impl StorageBackend for TornFile {
-    fn len(&self) -> Result<u64, std::io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().unwrap().live.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), std::io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let inner = self.0.lock().unwrap();
         let end = offset as usize + out.len();
         let found = inner.live.get(offset as usize..end);
@@ -98,22 +98,22 @@ impl StorageBackend for TornFile {
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> Result<(), std::io::Error> {
-        self.0.lock().unwrap().change(Change::Length(length))
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
+        Ok(self.0.lock().unwrap().change(Change::Length(length))?)
     }
 
-    fn sync_data(&self) -> Result<(), std::io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut inner = self.0.lock().unwrap();
         if inner.left == Some(0) {
-            return Err(std::io::Error::other("the disk is gone"));
+            return Err(std::io::Error::other("the disk is gone").into());
         }
         inner.synced = inner.live.clone();
         inner.unsynced.clear();
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), std::io::Error> {
-        self.0.lock().unwrap().change(Change::Write(offset, data.to_vec()))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.lock().unwrap().change(Change::Write(offset, data.to_vec()))?)
     }
 }
 

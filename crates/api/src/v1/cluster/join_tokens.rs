@@ -54,7 +54,7 @@ async fn create_token(
     let own = state.client.nodes().borrow().get(state.client.node()).map(|row| row.spec.addr);
     let join = own.filter(|_| config.cluster.ca_key.is_some());
     let wanted = Role::set(new.roles.iter().copied().map(Role::from));
-    let wanted = Some(wanted).filter(|_| !new.roles.is_empty());
+    let wanted = (!new.roles.is_empty()).then_some(wanted);
     let invitation = invitation(&config, join, wanted, default_roles(&state, node.as_ref()))?;
     let (ttl, roles) = (Duration::from_secs(new.ttl_s.into()), invitation.map(|it| it.roles));
     let NewKey { id, key } = match new.uses {

@@ -12,7 +12,7 @@ use base::Backoff;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
-use rand::Rng;
+use rand::RngExt as _;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, info};

@@ -122,10 +122,10 @@ fn message_types(sei: &[u8]) -> impl Iterator<Item = usize> {
 }
 
 /// The three-byte packets of `cc_data` (CEA-708, 4.4).
-fn caption_packets(sei: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
+fn caption_packets(sei: &[u8]) -> Option<impl Iterator<Item = &[u8; 3]>> {
     let start = memchr::memmem::find(sei, CAPTION_DATA)?;
     let [flags, _, packets @ ..] = &sei[start + CAPTION_DATA.len()..] else { return None };
-    Some(packets.chunks_exact(3).take(usize::from(flags & 0x1f)))
+    Some(packets.as_chunks().0.iter().take(usize::from(flags & 0x1f)))
 }
 
 #[cfg(test)]

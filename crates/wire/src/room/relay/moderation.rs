@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     fn bytes(message: &impl Serialize) -> Vec<u8> {
-        postcard::to_stdvec(message).unwrap()
+        postcard::to_vec(message).unwrap()
     }
 
     #[test]

@@ -113,7 +113,7 @@ fn compare(name: &str) {
     }
     assert!(!changed.is_empty(), "no mutation reaches the parameters");
     let count = std::env::var("MUTANTS").map_or(PROBED, |count| count.parse().unwrap());
-    let sample = changed.choose_multiple(&mut SmallRng::seed_from_u64(0), count);
+    let sample = changed.sample(&mut SmallRng::seed_from_u64(0), count);
     let confirmed = sample.filter(|(track, file)| is_confirmed(track, file)).count();
     eprintln!("{name}: {} other sets of parameters, {confirmed} confirmed", changed.len());
 }

@@ -2,7 +2,7 @@
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use wire::room::relay::{FrameId, PenaltyKind};
 
 use super::state::store;
@@ -278,7 +278,7 @@ fn ten_thousand_bans_leave_mutes_and_keys_cheap() {
     ] {
         let out = room.run(|core, now, out| core.moderate(now, "api", action, out).unwrap());
         let sent = out.iter().filter_map(|output| match output {
-            Output::All(message) => Some(postcard::to_stdvec(message).unwrap().len()),
+            Output::All(message) => Some(postcard::to_vec(message).unwrap().len()),
             _ => None,
         });
         assert!((1..200).contains(&sent.sum::<usize>()));

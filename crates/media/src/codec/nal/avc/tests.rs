@@ -332,7 +332,7 @@ proptest! {
         if real {
             // Damage a real one, so that the deep paths are reached.
             let mut good = bytes(HIGH);
-            for pair in record.chunks_exact(2).take(4) {
+            for pair in record.as_chunks::<2>().0.iter().take(4) {
                 let at = usize::from(pair[0]) % good.len();
                 good[at] = pair[1];
             }
