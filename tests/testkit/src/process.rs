@@ -78,10 +78,9 @@ impl Log {
 #[must_use]
 pub fn binary() -> PathBuf {
     let test = std::env::current_exe().expect("a running test has a path");
-    let target = test.ancestors().nth(2).expect("tests are in target/PROFILE/deps");
-    let binary = target.join("tidewater");
-    assert!(binary.exists(), "{} is missing: run make build", binary.display());
-    binary
+    // How deep a test lies below the folder of its profile is Cargo's choice.
+    let found = test.ancestors().map(|folder| folder.join("tidewater")).find(|path| path.is_file());
+    found.unwrap_or_else(|| panic!("no tidewater above {}: run make build", test.display()))
 }
 
 /// Sends a signal by name, for example `TERM`.
