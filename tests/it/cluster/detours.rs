@@ -111,18 +111,21 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let (_other, edge) = (e2.start().await?, e1.start().await?);
-    let (mut pushes, mut viewers, started) = (Vec::new(), Vec::new(), Instant::now());
-    for name in ROOMS {
+    let (mut pushes, mut others, started) = (Vec::new(), Vec::new(), Instant::now());
+    let mut open = async |name| {
         pushes.push(keep_pushing(Publisher::connect(o1.at(1935), "live", name).await?));
-        viewers.push(flv::Viewer::when_live(e1.at(8080), &format!("/live/{name}.flv")).await?);
-    }
+        flv::Viewer::when_live(e1.at(8080), &format!("/live/{name}.flv")).await
+    };
     // Among equally watched rooms the oldest goes first.
-    let top = &mut viewers[0];
-    watch(top, 3).await?;
-
-    wan.network.set(ANY, "e1", NARROW);
+    let top = &mut open(ROOMS[0]).await?;
     let settled_ms = Cell::new(u32::MAX);
     let notice = async {
+        for name in &ROOMS[1..] {
+            others.push(open(name).await?);
+        }
+        watch(others.last_mut().context("no other room")?, 3).await?;
+
+        wan.network.set(ANY, "e1", NARROW);
         let is_noticed = async || edge.log().has(&["downlink of this edge is full"]).then_some(());
         eventually("the edge notices", is_noticed).await?;
         relays(e2, 0.0).await?;
@@ -140,7 +143,9 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     };
     tokio::try_join!(notice, play)?;
     let seen = top.seen();
-    ensure!(seen.largest_gap_ms < 500, "{seen:?}");
+    let was_suspended = edge.log().has(&["room suspended", "live/a"]);
+    let jumps = metric(e1, "tidewater_edge_flv_jumps_total").await;
+    ensure!(seen.largest_gap_ms < 500, "{seen:?}; suspended: {was_suspended}; jumps: {jumps:?}");
     ensure!(metric(e1, "tidewater_edge_detours").await == Some(0.0), "detours have begun again");
     pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())
