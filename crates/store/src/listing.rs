@@ -1,5 +1,6 @@
 //! Listings of folders. The time limit applies to each page, so a folder may have any size.
 
+use futures_util::TryFutureExt as _;
 use object_store::ListResult;
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
@@ -49,7 +50,7 @@ impl Store {
                 page_token: page_token.clone(),
                 ..PaginatedListOptions::default()
             };
-            let page = s3.objects.list_paginated(Some(&prefix), options);
+            let page = s3.objects.list_paginated(Some(&prefix), options).map_err(listing_error);
             let page = self.limited(Operation::List, page).await?;
             listed.extend(&page.result);
             // Some stores end with an empty token.
@@ -81,5 +82,15 @@ impl Store {
     /// If the store fails.
     pub async fn folders(&self, folder: &str) -> Result<Vec<String>> {
         Ok(self.list(folder).await?.folders)
+    }
+}
+
+/// An empty folder has an empty listing, so "not found" concerns the bucket or the endpoint, and is a failure.
+fn listing_error(error: object_store::Error) -> object_store::Error {
+    match error {
+        object_store::Error::NotFound { source, .. } => {
+            object_store::Error::Generic { store: "S3", source }
+        }
+        other => other,
     }
 }
