@@ -1,7 +1,7 @@
 //! Packs the payloads of frames that are kept for long into few buffers. Pure.
 //!
 //! Allocators round each frame up to a size class, which wastes a tenth of a room's memory. They do not round powers
-//! of two.
+//! of two, but need some room beside large ones.
 
 use std::cmp::Reverse;
 
@@ -13,17 +13,24 @@ const MIN_BUFFER_BYTES: usize = 4096;
 /// A buffer is used only if at most this fraction of it stays empty.
 const MAX_EMPTY_DIVISOR: usize = 16;
 
-/// Moves payloads into buffers whose sizes are powers of two, by first fit in decreasing order. Those that fill no
+/// mimalloc gives larger buffers whole slices of this size.
+const SLICE_BYTES: usize = 64 << 10;
+
+/// It starts them up to this far into their first slice, so an exact multiple would take one slice more.
+const SLICE_OFFSET_BYTES: usize = 4096;
+
+/// Moves payloads into buffers that take a power of two of memory, by first fit in decreasing order. Those that fill no
 /// buffer stay where they are.
 pub(super) fn pack(mut payloads: Vec<&mut Bytes>) {
     payloads.sort_by_key(|payload| Reverse(payload.len()));
     let mut size = payloads.iter().map(|payload| payload.len()).sum::<usize>().next_power_of_two();
     while size >= MIN_BUFFER_BYTES {
-        let mut free = size;
+        let capacity = if size > SLICE_BYTES { size - SLICE_OFFSET_BYTES } else { size };
+        let mut free = capacity;
         let mut take = |bytes| free.checked_sub(bytes).inspect(|left| free = *left).is_some();
         let chosen: Vec<bool> = payloads.iter().map(|payload| take(payload.len())).collect();
         if free <= size / MAX_EMPTY_DIVISOR {
-            let (mut buffer, mut chosen) = (BytesMut::with_capacity(size), chosen.into_iter());
+            let (mut buffer, mut chosen) = (BytesMut::with_capacity(capacity), chosen.into_iter());
             for payload in payloads.extract_if(.., |_| chosen.next() == Some(true)) {
                 buffer.extend_from_slice(payload);
                 *payload = buffer.split().freeze();
@@ -65,7 +72,7 @@ mod tests {
         pack(payloads.iter_mut().collect());
         let buffers = buffers(&payloads);
         assert!(buffers.len() < 12, "{buffers:?}");
-        assert!((524_288 - 341..=524_288).contains(&buffers[0]), "{buffers:?}");
+        assert!((520_192 - 341..=520_192).contains(&buffers[0]), "{buffers:?}");
     }
 
     #[test]
