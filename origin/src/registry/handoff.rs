@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cluster::{Grant, RoomWatch};
 use dashmap::DashMap;
-use media::manifest::Status;
+use media::manifest::{Manifest, Msn, Status};
 use replication::{Error, position};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{debug, info};
@@ -213,11 +213,17 @@ impl Handoff {
 fn resume(room: &Room) -> Option<Resume> {
     let feed = room.feed();
     let (announced, head) = (feed.announced(), feed.manifest().head());
-    let last = announced.segment(head.msn).filter(|_| announced.status() != Status::Ended)?;
-    // By the date of the stream, which is that of this home.
-    let length: u64 = last.parts.iter().map(|part| u64::from(part.duration)).sum();
-    let age_ms = base::clock::unix_ms().saturating_sub(last.open.pdt_ms + length / 90);
+    // The date of the stream is that of this home.
+    let age_ms =
+        age_by_date_ms(&announced, head.msn).filter(|_| announced.status() != Status::Ended)?;
     position(feed, age_ms, subscribers(room))
+}
+
+/// Time since the end of a segment's last part, by the date of the stream.
+pub(super) fn age_by_date_ms(manifest: &Manifest, msn: Msn) -> Option<u64> {
+    let segment = manifest.segment(msn)?;
+    let length: u64 = segment.parts.iter().map(|part| u64::from(part.duration)).sum();
+    Some(base::clock::unix_ms().saturating_sub(segment.open.pdt_ms + length / 90))
 }
 
 /// The position of a room whose stream has ended or not begun. Without it, the next home would wait for donors, and

@@ -13,6 +13,7 @@ use wire::RoomId;
 use wire::control::{Record, RecordKind, RecordValue};
 use wire::links::within;
 
+use super::handoff::age_by_date_ms;
 use super::takeover::candidates::CUT_OFF_MS;
 use crate::room::{Past, Room};
 
@@ -60,7 +61,9 @@ pub(super) async fn store_when_ended(client: &Client, room: &Room) {
 
 /// Whether `past` is of a stream that is known to have ended. An ordinary failover does not wait for the response.
 pub(super) async fn has_ended(client: &Client, room: &RoomId, past: &Past) -> bool {
-    if past.age_ms < CUT_OFF_MS {
+    // A donor that was frozen has only just read its last part from the socket.
+    let by_date_ms = age_by_date_ms(&past.manifest, past.manifest.head().msn).unwrap_or(0);
+    if past.age_ms.max(by_date_ms) < CUT_OFF_MS {
         return false;
     }
     let patience = || client.patience(READ_TIMEOUT);

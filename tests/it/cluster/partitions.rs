@@ -251,7 +251,8 @@ async fn edge_that_missed_the_end_of_a_stream_does_not_revive_it() -> Result<()>
     let mut viewer = flv::Viewer::when_live(e1.at(8080), &format!("/{ROOM}.flv")).await?;
     viewer.watch(|seen| seen.keys > 2).await?;
     edge.signal("STOP").await?;
-    // Otherwise the end could wait in its socket.
+    // A part waits in its socket, but the end does not.
+    sleep(Duration::from_millis(300)).await;
     cluster.wan.network.set_both(o2.id, e1.id, Conditions::CUT);
     http::post(o2.at(8081), &format!("/api/v1/rooms/{ROOM}/push/stop"), &json!({})).await?;
     // Any shorter silence is that of an ordinary failover.
