@@ -214,16 +214,16 @@ fn resume(room: &Room) -> Option<Resume> {
     let feed = room.feed();
     let (announced, head) = (feed.announced(), feed.manifest().head());
     // The date of the stream is that of this home.
-    let age_ms =
-        age_by_date_ms(&announced, head.msn).filter(|_| announced.status() != Status::Ended)?;
+    let age_ms = age_by_date_ms(&announced, head.msn, base::clock::unix_ms())
+        .filter(|_| announced.status() != Status::Ended)?;
     position(feed, age_ms, subscribers(room))
 }
 
 /// Time since the end of a segment's last part, by the date of the stream.
-pub(super) fn age_by_date_ms(manifest: &Manifest, msn: Msn) -> Option<u64> {
+pub(super) fn age_by_date_ms(manifest: &Manifest, msn: Msn, unix_ms: u64) -> Option<u64> {
     let segment = manifest.segment(msn)?;
     let length: u64 = segment.parts.iter().map(|part| u64::from(part.duration)).sum();
-    Some(base::clock::unix_ms().saturating_sub(segment.open.pdt_ms + length / 90))
+    Some(unix_ms.saturating_sub(segment.open.pdt_ms + length / 90))
 }
 
 /// The position of a room whose stream has ended or not begun. Without it, the next home would wait for donors, and
