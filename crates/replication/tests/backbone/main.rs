@@ -151,6 +151,22 @@ async fn most_of_the_capacity_with_a_shallow_queue() {
     degrades(40, 0.8, 20).await;
 }
 
+/// Each path holds less than 32 KiB with its queue. At this rate, what quinn has in advance alone takes 0.2 s.
+#[tokio::test(start_paused = true)]
+async fn slow_link_keeps_the_most_watched_room_playing() {
+    for (rtt_ms, queue_ms) in [(2, 150), (20, 20), (80, 80)] {
+        let link = Conditions { queue: ms(queue_ms), ..link(rtt_ms, 100.0) };
+        let pair = Pair::connect(link, seed()).await;
+        let watched: Vec<_> = (1..=8).map(|n| pair.watch(&Room::start(280), n * n)).collect();
+        measure(4).await;
+        pair.change(|link| link.mbit(1.2));
+        measure(6).await;
+        let pause = watched[7].frames.longest_pause(measure(15).await);
+        println!("{rtt_ms} ms, queue of {queue_ms} ms: paused for {pause:?}");
+        assert!(pause <= ms(800));
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn released_edge_recovers_without_being_notified() {
     let pair = Pair::connect_version(link(40, 5.0), seed(), 3).await;

@@ -21,7 +21,10 @@ use std::time::{Duration, Instant};
 
 /// A key frame fits into the first round trip.
 pub(super) const INITIAL_WINDOW: u64 = 256 << 10;
-const MIN_WINDOW: u64 = 32 << 10;
+/// Delay alone does not take the window below this, because a busy host causes delay too.
+const SMALL_WINDOW: u64 = 32 << 10;
+/// Overflows do, down to this. A window that exceeds what a slow path holds loses packets of all rooms in every round.
+const MIN_WINDOW: u64 = 8 << 10;
 /// 1 Gbit/s at 250 ms.
 const MAX_WINDOW: u64 = 32 << 20;
 /// The window may grow to this many bandwidth-delay products, because live media comes in bursts.
@@ -287,8 +290,11 @@ impl Congestion {
                 (self.queue, self.queued_rounds) = (Duration::ZERO, 0);
                 return;
             }
+            let small = self.window.min(SMALL_WINDOW);
             self.end_round(now, &round);
-            self.window = self.window.min(self.ceiling()).max(MIN_WINDOW);
+            let has_overflowed = round.lost > 0 && self.congested_at == Some(now);
+            let floor = if has_overflowed { scaled(small, BETA).max(MIN_WINDOW) } else { small };
+            self.window = self.window.min(self.ceiling()).max(floor);
         }
     }
 
@@ -333,7 +339,7 @@ impl Congestion {
             Phase::Draining { rounds_left: 1, rate: before, min_rtt, .. }
                 if (self.queue > CERTAIN_QUEUE || self.min_rtt + CERTAIN_QUEUE / 2 < min_rtt)
                     && rate >= 0.9 * before
-                    && self.window > MIN_WINDOW =>
+                    && self.window > SMALL_WINDOW =>
             {
                 self.drain(round);
             }

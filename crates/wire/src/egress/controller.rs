@@ -15,12 +15,14 @@ use super::{Egress, Path, redundancy};
 
 /// Size up to which a transmission is taken to carry acknowledgements only.
 const ACK_ONLY_BYTES: u64 = 64;
+/// Least window in packets, which matters with jumbo frames: the peer acknowledges a single packet 25 ms late.
+const MIN_PACKETS: u64 = 4;
 
 /// quinn builds a controller for each path of a connection; all report to the same [`Egress`].
 impl ControllerFactory for Egress {
-    fn build(self: Arc<Self>, now: Instant, _mtu: u16) -> Box<dyn Controller> {
+    fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let congestion = Congestion::new(now);
-        Box::new(PathController { egress: self, congestion, acked: None, rtt: Duration::ZERO })
+        Box::new(PathController { egress: self, congestion, mtu, acked: None, rtt: Duration::ZERO })
     }
 }
 
@@ -28,6 +30,7 @@ impl ControllerFactory for Egress {
 struct PathController {
     egress: Arc<Egress>,
     congestion: Congestion,
+    mtu: u16,
     /// Send time of the newest packet of the acknowledgement being processed, and the bytes of all.
     acked: Option<(Instant, u64)>,
     rtt: Duration,
@@ -86,12 +89,15 @@ impl Controller for PathController {
         self.egress.note_late(lost_bytes);
     }
 
-    fn on_mtu_update(&mut self, _mtu: u16) {}
+    fn on_mtu_update(&mut self, mtu: u16) {
+        self.mtu = mtu;
+    }
 
     fn window(&self) -> u64 {
         // What was lost on the failed path fills the window until the new one has delivered an acknowledgement.
         let is_new = self.egress.has_new_path.load(Ordering::Relaxed);
-        self.congestion.window() + if is_new { INITIAL_WINDOW } else { 0 }
+        let window = self.congestion.window().max(MIN_PACKETS * u64::from(self.mtu));
+        window + if is_new { INITIAL_WINDOW } else { 0 }
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

@@ -63,6 +63,18 @@ fn window_follows_the_capacity_down_and_up() {
 }
 
 #[test]
+fn only_overflows_shrink_a_small_window() {
+    for (loss, expected) in [(0.0, SMALL_WINDOW), (0.3, MIN_WINDOW)] {
+        let mut path = Path { loss, capacity: 5e4, ..Path::new(10) };
+        let window = |_| {
+            path.run(1);
+            path.congestion.window()
+        };
+        assert_eq!((0..60).map(window).min(), Some(expected), "loss of {loss}");
+    }
+}
+
+#[test]
 fn longer_route_is_not_taken_for_a_queue() {
     for longer_ms in [150, 500] {
         let mut path = Path { loss: 0.02, ..Path::new(60) };
