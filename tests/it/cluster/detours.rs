@@ -1,11 +1,13 @@
 //! An edge whose path to the home is cut or too slow, while another edge has a good one.
 
-use std::cell::Cell;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use netlab::{ANY, Conditions};
 use testkit::publisher::Publisher;
 use testkit::{eventually, flv, http};
+use tokio::sync::watch::{Receiver, channel};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::cluster::regional_relays::metric;
@@ -35,6 +37,52 @@ async fn watch(viewer: &mut flv::Viewer, seconds: u64) -> Result<()> {
     let frames = viewer.seen().video + 30 * seconds;
     ensure!(!viewer.watch(|seen| seen.video >= frames).await?.ended, "the response has ended");
     Ok(())
+}
+
+/// The [`ROOMS`], each with a push and a viewer. All viewers keep reading, or the edge would move them forward and
+/// then drop them.
+struct Shows {
+    started: Instant,
+    seen: Vec<Receiver<flv::Seen>>,
+    _tasks: JoinSet<Result<()>>,
+}
+
+impl Shows {
+    async fn start(origin: &Place, edge: &Place) -> Result<Self> {
+        let (started, mut seen, mut tasks) = (Instant::now(), Vec::new(), JoinSet::new());
+        for name in ROOMS {
+            let mut publisher = Publisher::connect(origin.at(1935), "live", name).await?;
+            tasks.spawn(async move { publisher.send(Duration::from_secs(120)).await });
+            let path = format!("/live/{name}.flv");
+            let mut viewer = flv::Viewer::when_live(edge.at(8080), &path).await?;
+            let (sender, receiver) = channel(viewer.seen().clone());
+            seen.push(receiver);
+            tasks.spawn(async move {
+                let watched = viewer.watch(|seen| sender.send(seen.clone()).is_err()).await;
+                watched.map(drop).inspect_err(|error| eprintln!("viewer of {name}: {error:#}"))
+            });
+        }
+        Ok(Self { started, seen, _tasks: tasks })
+    }
+
+    /// The timestamp that the first room reaches in `seconds`.
+    fn after(&self, seconds: u32) -> u32 {
+        self.started.elapsed().as_millis() as u32 + 1000 * seconds
+    }
+
+    /// Waits until the viewer of a room has reached a timestamp.
+    async fn reach(&mut self, room: usize, ms: u32) -> Result<flv::Seen> {
+        let reached = self.seen[room].wait_for(|seen| seen.last_ms >= ms).await;
+        let seen = reached.map(|seen| seen.clone());
+        seen.with_context(|| format!("{} ended: {:?}", ROOMS[room], *self.seen[room].borrow()))
+    }
+
+    async fn all_reach(&mut self, ms: u32) -> Result<()> {
+        for room in 0..ROOMS.len() {
+            self.reach(room, ms).await?;
+        }
+        Ok(())
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,24 +129,38 @@ async fn suspended_room_comes_through_another_edge() -> Result<()> {
     let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let _edges = (e2.start().await?, e1.start().await?);
-    let (mut pushes, mut viewers) = (Vec::new(), Vec::new());
-    for name in ROOMS {
-        pushes.push(keep_pushing(Publisher::connect(o1.at(1935), "live", name).await?));
-        viewers.push(flv::Viewer::when_live(e1.at(8080), &format!("/live/{name}.flv")).await?);
-    }
+    let mut shows = Shows::start(o1, e1).await?;
 
     wan.network.set("o1", "e1", NARROW);
     let slow_at = Instant::now();
     let is_relaying = async || (metric(e2, "tidewater_edge_relays").await? > 0.0).then_some(());
     eventually("a room takes a detour", is_relaying).await?;
     println!("first detour after {:?}", slow_at.elapsed());
-    let live_ms = slow_at.elapsed().as_millis() as u32 + 8_000;
-    for viewer in &mut viewers {
-        ensure!(!viewer.watch(|seen| seen.last_ms >= live_ms).await?.ended);
-    }
+    shows.all_reach(slow_at.elapsed().as_millis() as u32 + 8_000).await?;
     let relayed = metric(e2, "tidewater_edge_relays").await.context("no count of relays")?;
     ensure!(relayed < ROOMS.len() as f64, "the rooms that fit stay on the direct path");
-    pushes.iter().for_each(tokio::task::JoinHandle::abort);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn viewers_outlast_a_suspension_without_a_detour() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "e1"]).await?;
+    let [o1, e1] = &places;
+    let wan = wan::between(&places, |_, _| 0)?;
+    let _nodes = (o1.start().await?, e1.start().await?);
+    let mut shows = Shows::start(o1, e1).await?;
+
+    wan.network.set("o1", "e1", NARROW);
+    warns(e1, "suspended for lack of link capacity").await?;
+    // Longer than the time limit for writes to a viewer.
+    let until_ms = shows.after(12);
+    shows.reach(0, until_ms).await?;
+    wan.network.set("o1", "e1", Conditions::CLEAN);
+    shows.all_reach(until_ms).await?;
+    let last = shows.reach(ROOMS.len() - 1, until_ms).await?;
+    ensure!(last.largest_gap_ms > 5_000, "the last room was not suspended: {last:?}");
     Ok(())
 }
 
@@ -111,42 +173,20 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let (_other, edge) = (e2.start().await?, e1.start().await?);
-    let (mut pushes, mut others, started) = (Vec::new(), Vec::new(), Instant::now());
-    let mut open = async |name| {
-        pushes.push(keep_pushing(Publisher::connect(o1.at(1935), "live", name).await?));
-        flv::Viewer::when_live(e1.at(8080), &format!("/live/{name}.flv")).await
-    };
-    // Among equally watched rooms the oldest goes first.
-    let top = &mut open(ROOMS[0]).await?;
-    let settled_ms = Cell::new(u32::MAX);
-    let notice = async {
-        for name in &ROOMS[1..] {
-            others.push(open(name).await?);
-        }
-        watch(others.last_mut().context("no other room")?, 3).await?;
+    let mut shows = Shows::start(o1, e1).await?;
+    shows.reach(ROOMS.len() - 1, 3_000).await?;
 
-        wan.network.set(ANY, "e1", NARROW);
-        let is_noticed = async || edge.log().has(&["downlink of this edge is full"]).then_some(());
-        eventually("the edge notices", is_noticed).await?;
-        relays(e2, 0.0).await?;
-        warns(e1, "suspended for lack of link capacity").await?;
-        ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
-        settled_ms.set(started.elapsed().as_millis() as u32 + 10_000);
-        Ok(())
-    };
-    // A viewer that stopped reading meanwhile would be moved forward.
-    let play = async {
-        while top.seen().last_ms < settled_ms.get() {
-            watch(top, 1).await?;
-        }
-        anyhow::Ok(())
-    };
-    tokio::try_join!(notice, play)?;
-    let seen = top.seen();
+    wan.network.set(ANY, "e1", NARROW);
+    let is_noticed = async || edge.log().has(&["downlink of this edge is full"]).then_some(());
+    eventually("the edge notices", is_noticed).await?;
+    relays(e2, 0.0).await?;
+    warns(e1, "suspended for lack of link capacity").await?;
+    ensure!(metric(e1, "tidewater_edge_starved_rooms").await >= Some(1.0));
+    // Among equally watched rooms the oldest goes first.
+    let seen = shows.reach(0, shows.after(10)).await?;
     let was_suspended = edge.log().has(&["room suspended", "live/a"]);
     let jumps = metric(e1, "tidewater_edge_flv_jumps_total").await;
     ensure!(seen.largest_gap_ms < 500, "{seen:?}; suspended: {was_suspended}; jumps: {jumps:?}");
     ensure!(metric(e1, "tidewater_edge_detours").await == Some(0.0), "detours have begun again");
-    pushes.iter().for_each(tokio::task::JoinHandle::abort);
     Ok(())
 }
