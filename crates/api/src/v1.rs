@@ -228,7 +228,16 @@ pub(crate) async fn control<T>(
 
 /// Refuses a feature that waits for the upgrade.
 fn require_finished(facts: &::cluster::facts::Facts) -> ApiResult<()> {
-    if facts.is_upgraded_to(base::Release::V0_2) {
+    require_release(facts, base::Release::V0_2)
+}
+
+/// Refuses to store what only 0.3.0 and later can read, while the cluster can be rolled back.
+async fn require_v0_3(state: &AdminState) -> ApiResult<()> {
+    require_release(&*control(state.client.refresh_facts()).await?, base::Release::V0_3)
+}
+
+fn require_release(facts: &::cluster::facts::Facts, release: base::Release) -> ApiResult<()> {
+    if facts.is_upgraded_to(release) {
         return Ok(());
     }
     let why = "this is unavailable until the upgrade is finished, because the previous release \

@@ -108,6 +108,12 @@ impl Target {
         }
     }
 
+    /// Whether it is pushed to over SRT.
+    #[must_use]
+    pub fn is_srt(&self) -> bool {
+        matches!(self.server(), Ok(Server::Srt(_)))
+    }
+
     fn server(&self) -> Result<Server, UrlError> {
         Server::parse(&self.url, self.key.as_deref())
     }

@@ -56,6 +56,7 @@ async fn set_playout(
 ) -> ApiResult<Json<view::Playout>> {
     let room = room_of(&app, &name)?;
     let view::NewPlayout { recording, start_unix_ms, loops } = json(&headers, &body)?;
+    super::require_v0_3(&state).await?;
     let (recording, span_ms, duration_ms) = content(&state, &recording).await?;
     let delay_ms = match stored(&state, &room).await?.as_ref().map(Playout::from_source) {
         Some(None) => {

@@ -47,9 +47,12 @@ async fn set(
 ) -> ApiResult<Json<view::Source>> {
     let room = room_of(&app, &name)?;
     let new: view::NewSource = json(&headers, &body)?;
-    let url = SourceUrl::parse(&new.url)
-        .map_err(|why| Problem::unprocessable(format!("url: {why}")))?
-        .shown();
+    let url =
+        SourceUrl::parse(&new.url).map_err(|why| Problem::unprocessable(format!("url: {why}")))?;
+    if matches!(url, SourceUrl::Rtsp(_) | SourceUrl::Srt(_)) {
+        super::require_v0_3(&state).await?;
+    }
+    let url = url.shown();
     let playout = stored(&state, &room).await?.as_ref().and_then(Playout::from_source);
     if playout.is_some_and(|it| !it.is_over(base::clock::unix_ms())) {
         let why = format!("room {room} has a playout; remove it first");

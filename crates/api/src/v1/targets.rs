@@ -73,6 +73,9 @@ async fn set(
             "rendition: must be the name of a video rendition, such as 720p",
         ));
     }
+    if target.is_srt() {
+        super::require_v0_3(&state).await?;
+    }
     (target.rendition, target.hevc_as_codec_12) = (new.rendition, new.hevc_as_codec_12);
     let (kind, value) = (RecordKind::TARGET, Some(target.to_value()));
     control(state.client.set_record(&room, kind, &id, value, MAX_TARGETS)).await?;
