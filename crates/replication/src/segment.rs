@@ -17,8 +17,9 @@ const GONE: ResetCode = ResetCode::OutOfWindow;
 
 /// Sends the frames of segment `msn` from index `next` on, following the segment while it grows,
 /// and ends the stream. A segment whose bytes have left the feed resets the stream: the reader
-/// learns from the manifest that it has left the window. A suspension ends the stream after the last
-/// whole frame, and so does a segment whose rest is lost. `sent` is told the size of each frame.
+/// learns from the manifest that it has left the window. So does a suspension: what is still unsent, such as a
+/// key frame, would take a slow link from other rooms for seconds. The stream of a segment whose rest is lost ends after
+/// the last whole frame. `sent` is told the size of each frame.
 ///
 /// # Errors
 /// When the stream or its connection ends first.
@@ -54,7 +55,7 @@ pub(crate) async fn pump_on(
             let bytes = record.payload.len();
             match sender.write_frame_parts(&[record.header(), record.payload]).await {
                 Err(wire::Error::Suspended) => {
-                    sender.finish();
+                    sender.reset(ResetCode::Cancelled);
                     return Ok(());
                 }
                 written => written?,
