@@ -5,6 +5,7 @@
 //! does not know is remembered for a moment, and watched, so that polls of it cost the control plane nothing and its
 //! first publish is seen at once.
 
+mod arbiter;
 mod choice;
 mod demand;
 mod detour;
@@ -96,6 +97,7 @@ struct Inner {
     directory: Directory,
     demands: demand::Demands,
     slow_detours: detour::SlowDetours,
+    arbiter: arbiter::Running,
     /// Router for viewers, and the region of this edge.
     router: OnceLock<(cluster::Router, Region)>,
 }
@@ -123,6 +125,7 @@ struct Slot {
     /// Set while upstream is lost or has suspended the room: other edges are not served from here then.
     is_cut_off: watch::Sender<bool>,
     is_on_detour: AtomicBool,
+    standing: arbiter::Standing,
     /// Time that retransmissions may take on the subscription's path.
     allowance_ms: AtomicU64,
     viewers: watch::Sender<Vec<Count>>,
@@ -172,6 +175,7 @@ impl Upstreams {
             inner: Arc::new(Inner {
                 demands: demand::Demands::default(),
                 slow_detours: detour::SlowDetours::default(),
+                arbiter: Arc::default(),
                 directory: Directory::new(client.clone(), links.clone()),
                 client,
                 links,
@@ -345,6 +349,7 @@ impl Upstreams {
                     is_cut_off: watch::Sender::new(false),
                     moves: watch::Sender::new(None),
                     is_on_detour: AtomicBool::new(false),
+                    standing: arbiter::Standing::default(),
                     allowance_ms: AtomicU64::new(0),
                     viewers: watch::Sender::new(Vec::new()),
                     home: Mutex::new(None),

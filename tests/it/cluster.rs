@@ -11,6 +11,7 @@ mod homes;
 mod joining;
 mod links;
 mod moves;
+mod narrow_links;
 mod operations;
 mod overload;
 mod partitions;

@@ -141,6 +141,9 @@ impl Subscription {
                     self.source.serving().await;
                     let Beat { number, subscribers } = beat;
                     self.sender.write_message(&FromHome::Beat { number, subscribers }).await?;
+                    if let Some(shortage) = self.segments.flow.shortage() {
+                        self.notify(FromHome::Shortage(shortage)).await?;
+                    }
                 }
                 Some(_) = self.segments.tasks.join_next() => {}
             }
@@ -157,6 +160,10 @@ impl Subscription {
             }
             FromEdge::WantsOpus(is_wanted) => {
                 self.opus = is_wanted.then(|| self.source.opus().listen());
+                None
+            }
+            FromEdge::Yields(is_yielding) => {
+                self.segments.flow.set_yielding(is_yielding);
                 None
             }
             _ => None,
@@ -189,7 +196,8 @@ impl Subscription {
 
     /// Older subscribers do without: they skip a gap when later segments arrive, and learn of a move from placement.
     async fn notify(&mut self, message: FromHome) -> Result<(), Error> {
-        let since = if matches!(message, FromHome::Moving(_)) { V0_3 } else { V0_2 };
+        let is_new = matches!(message, FromHome::Moving(_) | FromHome::Shortage(_));
+        let since = if is_new { V0_3 } else { V0_2 };
         if self.version >= since {
             self.sender.write_message(&message).await?;
         }

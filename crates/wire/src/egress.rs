@@ -22,6 +22,7 @@ pub use scheduler::FlowState;
 use scheduler::{Class, FlowId, Purpose, Scheduler};
 
 use crate::Error;
+use crate::replica::Shortage;
 
 /// Sending time that quinn is given in advance: enough to outlast the wake-up of a writer. Live media gets twice that,
 /// so that it does not wait for backfill.
@@ -85,6 +86,19 @@ impl Flow {
     /// Sets the rate of its media, by which the scheduler finds the flows that fit into the link.
     pub fn set_rate(&self, bytes_per_second: u64) {
         self.0.egress.state().scheduler.set_rate(self.0.id, bytes_per_second);
+    }
+
+    /// Suspends it without probing, because the receiver needs the capacity for another link, or ends that.
+    pub fn set_yielding(&self, is_yielding: bool) {
+        let mut state = self.0.egress.state();
+        state.scheduler.set_yielding(self.0.id, is_yielding);
+        self.0.egress.start_ticks(&mut state);
+    }
+
+    /// Its situation, if the link lacks capacity for it or for another flow.
+    #[must_use]
+    pub fn shortage(&self) -> Option<Shortage> {
+        self.0.egress.state().scheduler.shortage(now(), self.0.id)
     }
 
     /// Its state. While it is suspended, its writes fail with [`Error::Suspended`].
@@ -260,9 +274,7 @@ impl Egress {
         let (writer, waiting) = oneshot::channel();
         let turn_bytes = if class == Class::Live { bytes.max(TURN_BYTES) } else { bytes };
         state.scheduler.push(now, purpose, (turn_bytes, writer));
-        if !std::mem::replace(&mut state.is_ticking, true) {
-            self.busy.notify_one();
-        }
+        self.start_ticks(&mut state);
         Ok(Some(async move {
             let _turn = waiting.await.map_err(|_| Error::Suspended)?;
             self.charge(bytes);
@@ -307,6 +319,12 @@ impl Egress {
         let mut state = self.state();
         state.is_closed = true;
         state.release();
+    }
+
+    fn start_ticks(&self, state: &mut State) {
+        if !std::mem::replace(&mut state.is_ticking, true) {
+            self.busy.notify_one();
+        }
     }
 
     /// Returns whether another tick is needed.

@@ -135,6 +135,21 @@ pub enum FromHome {
     Preparing,
     /// The room's audio, after [`FromEdge::WantsOpus`]. Packets that the subscriber misses are not repeated.
     Opus(crate::webrtc::Opus),
+    /// Follows each heartbeat while any subscription of the connection is late or suspended. Since 0.3.0.
+    Shortage(Shortage),
+}
+
+/// A subscription on a link that lacks capacity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortage {
+    /// The viewers by which it is ranked.
+    pub viewers: u64,
+    /// The rate of its media; 0 while unknown.
+    pub bytes_per_second: u64,
+    /// Whether its media waits for the link.
+    pub is_late: bool,
+    /// Whether it is suspended.
+    pub is_suspended: bool,
 }
 
 /// Progress of a planned move.
@@ -167,6 +182,9 @@ pub enum FromEdge {
     Refused(u64),
     /// Whether the subscriber has WebRTC viewers that need [`FromHome::Opus`]. Since 0.3.0.
     WantsOpus(bool),
+    /// Whether the subscription is to be suspended without probing, for rooms on the subscriber's other links. Only
+    /// after [`FromHome::Shortage`].
+    Yields(bool),
 }
 
 /// Asks for the bytes of one segment again, on its own bidirectional stream (`StreamKind::Fetch`).

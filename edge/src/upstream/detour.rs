@@ -184,7 +184,7 @@ impl Search {
         }
         let home = self.slot.home.lock().clone();
         match (self.cause, &home) {
-            (Cause::Slow, _) => true,
+            (Cause::Slow, _) => !self.slot.standing.should_yield(),
             (Cause::Cut, None) => self.inner.client.silence() > CONTROL_SILENCE,
             (Cause::Cut, Some((node, address))) => {
                 let dial = Box::pin(self.inner.links.get(node, *address));

@@ -39,7 +39,12 @@ impl Fetch for Fetcher {
     fn fetch(&self, epoch: Epoch, msn: Msn) -> BoxFuture<'static, bool> {
         let (slot, feed) = (Arc::clone(&self.slot), self.feed.clone());
         Box::pin(async move {
-            let fetched = timeout(FETCH_TIMEOUT, run(&slot, &feed, epoch, msn)).await;
+            let fetched = tokio::select! {
+                biased;
+                // A recorder's fetches would take the capacity that the room has given up.
+                () = slot.standing.yields() => return false,
+                fetched = timeout(FETCH_TIMEOUT, run(&slot, &feed, epoch, msn)) => fetched,
+            };
             match fetched {
                 Ok(Ok(found)) => found,
                 Ok(Err(error)) => {

@@ -12,7 +12,7 @@ use replication::{Error, Input, Upstream};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use wire::audience::{Audience, Count, MAX_COUNTS};
-use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, Subscribe};
+use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, Shortage, Subscribe};
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
 use wire::version::{V0_2, V0_3};
@@ -21,7 +21,7 @@ use wire::{Epoch, NodeId, Peer, Region};
 use super::choice::{RoleGuard, Target};
 use super::detour::Cause;
 use super::sink::SinkGuard;
-use super::{Inner, Slot, regional_relay, webrtc};
+use super::{Inner, Slot, arbiter, regional_relay, webrtc};
 
 /// Time limit for a home to accept: it may be one that takes the room over, and waits for its subscribers' part of
 /// the stream.
@@ -66,6 +66,8 @@ pub(super) struct Session {
     /// Whether Opus has been requested.
     pub(super) has_opus: bool,
     older_opus: Option<AbortOnDropHandle<()>>,
+    /// Whether the node has been told that the room yields.
+    is_yielding: bool,
     _sink: SinkGuard,
     _role: Option<RoleGuard>,
 }
@@ -125,6 +127,7 @@ pub(super) async fn open(
         receiver,
         has_opus,
         older_opus: None,
+        is_yielding: false,
         _sink: sink,
         _role: role,
     })
@@ -189,6 +192,28 @@ impl Session {
         }
         let follow = || tokio::spawn(webrtc::follow_older_opus(Arc::clone(slot)));
         self.older_opus = self.has_opus.then(follow).map(AbortOnDropHandle::new);
+        Ok(())
+    }
+
+    /// Passes a report of the node to the [`arbiter`], and responds if the decision on the room has changed. Detours
+    /// take no part: they end when they lack capacity.
+    ///
+    /// # Errors
+    /// When the stream breaks.
+    pub(super) async fn arbitrate(
+        &mut self,
+        inner: &Arc<Inner>,
+        slot: &Slot,
+        shortage: Shortage,
+    ) -> Result<(), Error> {
+        if matches!(self.route, Route::Detour(_)) {
+            return Ok(());
+        }
+        arbiter::report(inner, slot, self.peer.node(), shortage);
+        let is_yielding = slot.standing.should_yield();
+        if std::mem::replace(&mut self.is_yielding, is_yielding) != is_yielding {
+            self.sender.write_message(&FromEdge::Yields(is_yielding)).await?;
+        }
         Ok(())
     }
 

@@ -1,31 +1,16 @@
 //! An edge whose path to the home is cut or too slow, while another edge has a good one.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use netlab::{ANY, Conditions};
 use testkit::publisher::Publisher;
-use testkit::{eventually, flv, http};
-use tokio::sync::watch::{Receiver, channel};
-use tokio::task::JoinSet;
+use testkit::{eventually, flv};
 use tokio::time::Instant;
 
 use crate::cluster::regional_relays::metric;
 use crate::fixtures::crowd::keep_pushing;
 use crate::fixtures::places::{Place, lay_out};
+use crate::fixtures::shows::{NARROW, ROOMS, Shows, warns};
 use crate::fixtures::wan;
-
-const ROOMS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
-/// Carries half of them: the test card has about 280 kbit/s.
-const NARROW: Conditions = Conditions::CLEAN.mbit(1.2);
-
-async fn warns(edge: &Place, warning: &str) -> Result<()> {
-    let is_listed = async || {
-        let ready = http::get(edge.at(8081), "/readyz").await.ok()?;
-        ready.text().contains(warning).then_some(())
-    };
-    eventually(warning, is_listed).await
-}
 
 async fn relays(edge: &Place, count: f64) -> Result<()> {
     let is_reached = async || (metric(edge, "tidewater_edge_relays").await? == count).then_some(());
@@ -37,52 +22,6 @@ async fn watch(viewer: &mut flv::Viewer, seconds: u64) -> Result<()> {
     let frames = viewer.seen().video + 30 * seconds;
     ensure!(!viewer.watch(|seen| seen.video >= frames).await?.ended, "the response has ended");
     Ok(())
-}
-
-/// The [`ROOMS`], each with a push and a viewer. All viewers keep reading, or the edge would move them forward and
-/// then drop them.
-struct Shows {
-    started: Instant,
-    seen: Vec<Receiver<flv::Seen>>,
-    _tasks: JoinSet<Result<()>>,
-}
-
-impl Shows {
-    async fn start(origin: &Place, edge: &Place) -> Result<Self> {
-        let (started, mut seen, mut tasks) = (Instant::now(), Vec::new(), JoinSet::new());
-        for name in ROOMS {
-            let mut publisher = Publisher::connect(origin.at(1935), "live", name).await?;
-            tasks.spawn(async move { publisher.send(Duration::from_secs(120)).await });
-            let path = format!("/live/{name}.flv");
-            let mut viewer = flv::Viewer::when_live(edge.at(8080), &path).await?;
-            let (sender, receiver) = channel(viewer.seen().clone());
-            seen.push(receiver);
-            tasks.spawn(async move {
-                let watched = viewer.watch(|seen| sender.send(seen.clone()).is_err()).await;
-                watched.map(drop).inspect_err(|error| eprintln!("viewer of {name}: {error:#}"))
-            });
-        }
-        Ok(Self { started, seen, _tasks: tasks })
-    }
-
-    /// The timestamp that the first room reaches in `seconds`.
-    fn after(&self, seconds: u32) -> u32 {
-        self.started.elapsed().as_millis() as u32 + 1000 * seconds
-    }
-
-    /// Waits until the viewer of a room has reached a timestamp.
-    async fn reach(&mut self, room: usize, ms: u32) -> Result<flv::Seen> {
-        let reached = self.seen[room].wait_for(|seen| seen.last_ms >= ms).await;
-        let seen = reached.map(|seen| seen.clone());
-        seen.with_context(|| format!("{} ended: {:?}", ROOMS[room], *self.seen[room].borrow()))
-    }
-
-    async fn all_reach(&mut self, ms: u32) -> Result<()> {
-        for room in 0..ROOMS.len() {
-            self.reach(room, ms).await?;
-        }
-        Ok(())
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,7 +68,7 @@ async fn suspended_room_comes_through_another_edge() -> Result<()> {
     let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let _edges = (e2.start().await?, e1.start().await?);
-    let mut shows = Shows::start(o1, e1).await?;
+    let mut shows = Shows::start(e1, |_| (o1, 1)).await?;
 
     wan.network.set("o1", "e1", NARROW);
     let slow_at = Instant::now();
@@ -144,28 +83,6 @@ async fn suspended_room_comes_through_another_edge() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn viewers_outlast_a_suspension_without_a_detour() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let places = lay_out(dir.path(), ["o1", "e1"]).await?;
-    let [o1, e1] = &places;
-    let wan = wan::between(&places, |_, _| 0)?;
-    let _nodes = (o1.start().await?, e1.start().await?);
-    let mut shows = Shows::start(o1, e1).await?;
-
-    wan.network.set("o1", "e1", NARROW);
-    warns(e1, "suspended for lack of link capacity").await?;
-    // Longer than the time limit for writes to a viewer.
-    let until_ms = shows.after(12);
-    shows.reach(0, until_ms).await?;
-    wan.network.set("o1", "e1", Conditions::CLEAN);
-    shows.all_reach(until_ms).await?;
-    let last = shows.reach(ROOMS.len() - 1, until_ms).await?;
-    ensure!(last.largest_gap_ms > 5_000, "the last room was not suspended: {last:?}");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
 async fn detours_end_on_a_full_downlink() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "e1", "e2"]).await?;
@@ -173,7 +90,7 @@ async fn detours_end_on_a_full_downlink() -> Result<()> {
     let wan = wan::between(&places, |_, _| 0)?;
     let _origin = o1.start().await?;
     let (_other, edge) = (e2.start().await?, e1.start().await?);
-    let mut shows = Shows::start(o1, e1).await?;
+    let mut shows = Shows::start(e1, |_| (o1, 1)).await?;
     shows.reach(ROOMS.len() - 1, 3_000).await?;
 
     wan.network.set(ANY, "e1", NARROW);

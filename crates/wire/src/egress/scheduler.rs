@@ -14,6 +14,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use crate::replica::Shortage;
+
 /// Lateness at which a flow that does not fit is suspended, on a congested link.
 const DEADLINE: Duration = Duration::from_millis(600);
 /// The same for a flow that fits by its rate.
@@ -43,6 +45,8 @@ const PROBE_PAUSE: Duration = Duration::from_millis(400);
 const CONFIRM_AFTER: Duration = Duration::from_millis(800);
 /// Time after which a probing flow that has met its deadlines is live, whatever its rate.
 const CONFIRM_ANY_AFTER: Duration = Duration::from_secs(8);
+/// Time for which lateness or a suspension is reported after the last tick that had it: longer than a heartbeat.
+const SHORTAGE_MEMORY: Duration = Duration::from_millis(300);
 
 /// Whether a room's media is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,6 +103,8 @@ pub(super) struct Scheduler<T> {
     grown_at: Option<Instant>,
     lateness: Duration,
     skipped: Duration,
+    /// The last tick with a flow that was suspended, or late on a congested link.
+    short_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -112,6 +118,10 @@ struct Flow {
     rate: u64,
     fits: bool,
     leads_until: Instant,
+    /// The last tick at which it was live, and behind on a congested link.
+    late_at: Option<Instant>,
+    /// Whether the receiver needs its capacity for another link.
+    is_yielding: bool,
 }
 
 impl Flow {
@@ -136,6 +146,7 @@ impl<T> Scheduler<T> {
             grown_at: None,
             lateness: Duration::ZERO,
             skipped: Duration::ZERO,
+            short_at: None,
         }
     }
 
@@ -151,6 +162,8 @@ impl<T> Scheduler<T> {
             rate: 0,
             fits: true,
             leads_until: now,
+            late_at: None,
+            is_yielding: false,
         };
         self.flows.insert(self.last_id, flow);
         self.last_id
@@ -170,6 +183,25 @@ impl<T> Scheduler<T> {
         if let Some(flow) = self.flows.get_mut(&flow) {
             flow.rate = rate;
         }
+    }
+
+    /// Has the next tick suspend a flow and keep it from probing, or ends that.
+    pub(super) fn set_yielding(&mut self, flow: FlowId, is_yielding: bool) {
+        if let Some(flow) = self.flows.get_mut(&flow) {
+            flow.is_yielding = is_yielding;
+        }
+    }
+
+    /// The situation of a subscription, if the link lacks capacity for any flow.
+    pub(super) fn shortage(&self, now: Instant, flow: FlowId) -> Option<Shortage> {
+        let is_recent = |at: Option<Instant>| at.is_some_and(|at| now < at + SHORTAGE_MEMORY);
+        let flow = is_recent(self.short_at).then(|| self.flows.get(&flow))??;
+        Some(Shortage {
+            viewers: flow.viewers?,
+            bytes_per_second: flow.rate,
+            is_late: is_recent(flow.late_at),
+            is_suspended: flow.state != FlowState::Live,
+        })
     }
 
     /// The class of a write; none if it is to be skipped.
@@ -230,7 +262,9 @@ impl<T> Scheduler<T> {
         let first = self.fit(now, capacity);
         let is_congested = congested_at.is_some_and(|at| now < at + CONGESTION_MEMORY);
         let settled = self.time_without_growth(now, capacity);
-        let late = self.late_flows(now, first, is_congested, settled);
+        let mut late = self.late_flows(now, first, is_congested, settled);
+        let must_stop = |flow: &Flow| flow.is_yielding && flow.state != FlowState::Suspended;
+        late.extend(self.flows.iter().filter(|(_, flow)| must_stop(flow)).map(|(id, _)| *id));
         let mut changes: Vec<_> = late.into_iter().map(|id| (id, FlowState::Suspended)).collect();
         if changes.is_empty() {
             changes = self.probe(now);
@@ -241,6 +275,13 @@ impl<T> Scheduler<T> {
             if let Some(flow) = self.flows.get_mut(id) {
                 (flow.state, flow.since, flow.behind_at) = (*state, now, now);
             }
+        }
+        if self
+            .flows
+            .values()
+            .any(|flow| flow.state != FlowState::Live || flow.late_at == Some(now))
+        {
+            self.short_at = Some(now);
         }
         // Ranks have changed, media has become due, and suspended flows lose their places.
         for ((.., arrival), (purpose, writer)) in std::mem::take(&mut self.waiting) {
@@ -259,7 +300,7 @@ impl<T> Scheduler<T> {
         let mut used = 0;
         for (_, flow) in &mut ranked {
             let percent = if flow.state == FlowState::Live { STAY_PERCENT } else { RESUME_PERCENT };
-            flow.fits = used + flow.rate <= capacity * percent / 100;
+            flow.fits = !flow.is_yielding && used + flow.rate <= capacity * percent / 100;
             used += if flow.fits { flow.rate } else { 0 };
         }
         let is_live = |flow: &Flow| flow.state == FlowState::Live;
@@ -297,10 +338,11 @@ impl<T> Scheduler<T> {
             let Purpose::Live { flow: id, due } = *purpose else { continue };
             let Some(flow) = self.flows.get_mut(&id) else { continue };
             let lateness = now.saturating_duration_since(due);
+            let is_live = flow.state == FlowState::Live;
             if lateness > KEEPS_UP {
                 flow.behind_at = now;
+                flow.late_at = (is_live && is_congested).then_some(now);
             }
-            let is_live = flow.state == FlowState::Live;
             let deadline = match flow.fits {
                 _ if !is_congested => LONG_DEADLINE,
                 _ if is_live && (Some(id) == first || now < flow.leads_until) => LEADING_DEADLINE,
@@ -331,7 +373,8 @@ impl<T> Scheduler<T> {
         let mut changes: Vec<_> = passed.map(|(id, _)| (*id, FlowState::Live)).collect();
         if self.next_probe.is_none_or(|at| now >= at) {
             let fitting = with(FlowState::Suspended).filter(|(_, flow)| flow.fits);
-            let beyond = with(FlowState::Suspended).filter(|(_, flow)| !flow.fits);
+            let beyond =
+                with(FlowState::Suspended).filter(|(_, flow)| !flow.fits && !flow.is_yielding);
             let beyond = beyond.min_by_key(|(_, flow)| flow.rank());
             let beyond = beyond.filter(|_| with(FlowState::Probing).all(|(_, flow)| flow.fits));
             changes.extend(fitting.chain(beyond).map(|(id, _)| (*id, FlowState::Probing)));

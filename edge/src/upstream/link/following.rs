@@ -113,7 +113,7 @@ impl Link<'_> {
                     continue;
                 }
             };
-            if let Some(end) = self.take_in(input, &mut current)?
+            if let Some(end) = self.take_in(input, &mut current).await?
                 && !(end == End::Moved && self.await_successor(&mut current).await)
             {
                 return Ok(end);
@@ -225,7 +225,11 @@ impl Link<'_> {
     }
 
     /// Passes on what is new to the receiver. Returns how the session ends, if it does.
-    fn take_in(&mut self, mut input: Input, current: &mut Following) -> Result<Option<End>, Error> {
+    async fn take_in(
+        &mut self,
+        mut input: Input,
+        current: &mut Following,
+    ) -> Result<Option<End>, Error> {
         let (route, relay) = (current.session.route, current.session.relay.clone());
         match &mut input {
             Input::Message(FromHome::Beat { subscribers, .. }) => {
@@ -235,6 +239,10 @@ impl Link<'_> {
                     subscribers.saturating_add(u32::try_from(behind).unwrap_or(u32::MAX));
             }
             Input::Message(FromHome::Opus(opus)) => self.slot.opus.publish(opus.clone()),
+            Input::Message(FromHome::Shortage(shortage)) => {
+                let responded = current.session.arbitrate(self.inner, self.slot, *shortage).await;
+                input = responded.map_or_else(Input::Failed, |()| input);
+            }
             Input::Failed(error) => debug!(?relay, %error, "subscription broke"),
             _ => {}
         }

@@ -146,3 +146,29 @@ fn deadlines_wait_while_the_capacity_grows() {
     assert_eq!(tick(DEADLINE, 1700), []);
     assert_eq!(tick(ms(50), 1800), [(2, FlowState::Suspended)]);
 }
+
+#[test]
+fn flow_that_yields_is_suspended_and_does_not_probe() {
+    let start = Instant::now();
+    let mut scheduler = waiting(start, &[(Some(5), 100), (Some(1), 100)]);
+    scheduler.set_yielding(1, true);
+    assert_eq!(scheduler.tick(start, 1000, None), [(1, FlowState::Suspended)]);
+    assert_eq!(drain(&mut scheduler).len(), 1);
+    assert_eq!(scheduler.tick(start + ms(5000), 1000, None), []);
+    scheduler.set_yielding(1, false);
+    assert_eq!(scheduler.tick(start + ms(5050), 1000, None), [(1, FlowState::Probing)]);
+}
+
+#[test]
+fn shortage_is_reported_for_all_flows_while_one_is_late_on_a_congested_link() {
+    let start = Instant::now();
+    let (mut scheduler, now) = (waiting(start, &[(Some(5), 100)]), start + KEEPS_UP + ms(1));
+    let other = scheduler.add(start, Some(9));
+    scheduler.tick(now, 1000, None);
+    assert_eq!(scheduler.shortage(now, 1), None, "retransmissions delay a flow too");
+    scheduler.tick(now, 1000, Some(now));
+    let late = Shortage { viewers: 5, bytes_per_second: 100, is_late: true, is_suspended: false };
+    assert_eq!(scheduler.shortage(now, 1), Some(late));
+    assert!(scheduler.shortage(now, other).is_some_and(|it| !it.is_late));
+    assert_eq!(scheduler.shortage(now + SHORTAGE_MEMORY, 1), None);
+}
