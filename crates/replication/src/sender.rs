@@ -60,7 +60,7 @@ pub async fn serve(
         state: FlowState::Live,
         newest: None,
         opus: None,
-        viewers: 0,
+        viewers: None,
         refused: 0,
     };
     subscription.run(slot, beats, request.resume.filter(Resume::has_stream), receiver).await
@@ -78,7 +78,8 @@ struct Subscription {
     /// The newest segment that was announced.
     newest: Option<Msn>,
     opus: Option<OpusListener>,
-    viewers: u64,
+    /// None until the first report.
+    viewers: Option<u64>,
     refused: u64,
 }
 
@@ -141,7 +142,8 @@ impl Subscription {
                     self.source.serving().await;
                     let Beat { number, subscribers } = beat;
                     self.sender.write_message(&FromHome::Beat { number, subscribers }).await?;
-                    if let Some(shortage) = self.segments.flow.shortage() {
+                    // Without its viewers the room would rank last, and yield to any other.
+                    if let Some(shortage) = self.viewers.and(self.segments.flow.shortage()) {
                         self.notify(FromHome::Shortage(shortage)).await?;
                     }
                 }
@@ -169,11 +171,11 @@ impl Subscription {
             _ => None,
         };
         if let Some(audience) = audience {
-            self.viewers = total(&audience.counts);
+            self.viewers = Some(total(&audience.counts));
             slot.set_audience(audience);
         }
         // Refused viewers may still be counted as viewers, too.
-        self.segments.flow.set_viewers(self.viewers.max(self.refused));
+        self.segments.flow.set_viewers(self.viewers.unwrap_or(0).max(self.refused));
     }
 
     /// Acts on a decision of the scheduler. Several may have been made since the last one, but always a suspension.

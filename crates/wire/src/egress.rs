@@ -98,7 +98,8 @@ impl Flow {
     /// Its situation, if the link lacks capacity for it or for another flow.
     #[must_use]
     pub fn shortage(&self) -> Option<Shortage> {
-        self.0.egress.state().scheduler.shortage(now(), self.0.id)
+        let state = self.0.egress.state();
+        state.scheduler.shortage(now(), self.0.id, state.path.congested_at)
     }
 
     /// Its state. While it is suspended, its writes fail with [`Error::Suspended`].

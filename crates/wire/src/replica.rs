@@ -135,7 +135,7 @@ pub enum FromHome {
     Preparing,
     /// The room's audio, after [`FromEdge::WantsOpus`]. Packets that the subscriber misses are not repeated.
     Opus(crate::webrtc::Opus),
-    /// Follows each heartbeat while any subscription of the connection is late or suspended. Since 0.3.0.
+    /// Follows each heartbeat while the connection lacks capacity. Since 0.3.0.
     Shortage(Shortage),
 }
 

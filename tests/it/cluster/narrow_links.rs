@@ -38,7 +38,8 @@ async fn shared_downlink_carries_the_most_watched_rooms_of_all_origins() -> Resu
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
     let [o1, o2, o3, e1] = &places;
     let wan = wan::between(&places, |_, _| 0)?;
-    let _nodes = (tokio::try_join!(o1.start(), o2.start(), o3.start())?, e1.start().await?);
+    let _origins = tokio::try_join!(o1.start(), o2.start(), o3.start())?;
+    let edge = e1.start().await?;
     let mut shows =
         Shows::start(e1, |room| if room < POPULAR { (o1, 3) } else { ([o2, o3][room % 2], 1) })
             .await?;
@@ -53,7 +54,8 @@ async fn shared_downlink_carries_the_most_watched_rooms_of_all_origins() -> Resu
     for (room, before) in before.into_iter().enumerate() {
         let seen = shows.reach(room, until_ms).await?;
         let played_ms = (seen.video - before.video) * 1000 / 30;
-        ensure!(played_ms * 100 >= u64::from(seen.last_ms - from_ms) * 60, "{before:?}, {seen:?}");
+        let has_played = played_ms * 100 >= u64::from(seen.last_ms - from_ms) * 60;
+        ensure!(has_played, "{room}: {before:?}, {seen:?}\n{}", edge.log().lines().join("\n"));
     }
     wan.network.set(ANY, "e1", Conditions::CLEAN);
     shows.all_reach(until_ms).await

@@ -47,6 +47,8 @@ const CONFIRM_AFTER: Duration = Duration::from_millis(800);
 const CONFIRM_ANY_AFTER: Duration = Duration::from_secs(8);
 /// Time for which lateness or a suspension is reported after the last tick that had it: longer than a heartbeat.
 const SHORTAGE_MEMORY: Duration = Duration::from_millis(300);
+/// The same on a link that is still congested. Its flows may keep up only at the cost of those of another link.
+const CONGESTED_SHORTAGE_MEMORY: Duration = Duration::from_secs(60);
 
 /// Whether a room's media is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -193,13 +195,20 @@ impl<T> Scheduler<T> {
     }
 
     /// The situation of a subscription, if the link lacks capacity for any flow.
-    pub(super) fn shortage(&self, now: Instant, flow: FlowId) -> Option<Shortage> {
-        let is_recent = |at: Option<Instant>| at.is_some_and(|at| now < at + SHORTAGE_MEMORY);
-        let flow = is_recent(self.short_at).then(|| self.flows.get(&flow))??;
+    pub(super) fn shortage(
+        &self,
+        now: Instant,
+        flow: FlowId,
+        congested_at: Option<Instant>,
+    ) -> Option<Shortage> {
+        let is_within = |at: Option<Instant>, time| at.is_some_and(|at| now < at + time);
+        let is_congested = is_within(congested_at, CONGESTION_MEMORY);
+        let memory = if is_congested { CONGESTED_SHORTAGE_MEMORY } else { SHORTAGE_MEMORY };
+        let flow = is_within(self.short_at, memory).then(|| self.flows.get(&flow))??;
         Some(Shortage {
             viewers: flow.viewers?,
             bytes_per_second: flow.rate,
-            is_late: is_recent(flow.late_at),
+            is_late: is_within(flow.late_at, SHORTAGE_MEMORY),
             is_suspended: flow.state != FlowState::Live,
         })
     }

@@ -165,10 +165,13 @@ fn shortage_is_reported_for_all_flows_while_one_is_late_on_a_congested_link() {
     let (mut scheduler, now) = (waiting(start, &[(Some(5), 100)]), start + KEEPS_UP + ms(1));
     let other = scheduler.add(start, Some(9));
     scheduler.tick(now, 1000, None);
-    assert_eq!(scheduler.shortage(now, 1), None, "retransmissions delay a flow too");
+    assert_eq!(scheduler.shortage(now, 1, None), None, "retransmissions delay a flow too");
     scheduler.tick(now, 1000, Some(now));
     let late = Shortage { viewers: 5, bytes_per_second: 100, is_late: true, is_suspended: false };
-    assert_eq!(scheduler.shortage(now, 1), Some(late));
-    assert!(scheduler.shortage(now, other).is_some_and(|it| !it.is_late));
-    assert_eq!(scheduler.shortage(now + SHORTAGE_MEMORY, 1), None);
+    assert_eq!(scheduler.shortage(now, 1, None), Some(late));
+    assert!(scheduler.shortage(now, other, None).is_some_and(|it| !it.is_late));
+    let later = now + SHORTAGE_MEMORY;
+    assert_eq!(scheduler.shortage(later, 1, None), None);
+    let keeps_up = Shortage { is_late: false, ..late };
+    assert_eq!(scheduler.shortage(later, 1, Some(later)), Some(keeps_up), "still congested");
 }
