@@ -98,6 +98,7 @@ struct Inner {
     demands: demand::Demands,
     slow_detours: detour::SlowDetours,
     arbiter: arbiter::Running,
+    compat: OnceLock<base::Compat>,
     /// Router for viewers, and the region of this edge.
     router: OnceLock<(cluster::Router, Region)>,
 }
@@ -176,6 +177,7 @@ impl Upstreams {
                 demands: demand::Demands::default(),
                 slow_detours: detour::SlowDetours::default(),
                 arbiter: Arc::default(),
+                compat: OnceLock::new(),
                 directory: Directory::new(client.clone(), links.clone()),
                 client,
                 links,
@@ -201,6 +203,11 @@ impl Upstreams {
     /// Lets this edge, which stands in `region`, tell viewers where to go. Once.
     pub fn set_router(&self, router: cluster::Router, region: Region) {
         let _ = self.inner.router.set((router, region));
+    }
+
+    /// Sets the release whose behaviour applies. From 0.3 on, rooms are ranked across links. Once.
+    pub fn set_compat(&self, compat: base::Compat) {
+        let _ = self.inner.compat.set(compat);
     }
 
     /// The services for streams that other nodes open to this one: those that carry segments, and those

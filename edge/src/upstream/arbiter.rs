@@ -53,6 +53,10 @@ impl Standing {
 
 /// Takes the report of the node that sends the feed of `slot`.
 pub(super) fn report(inner: &Arc<Inner>, slot: &Slot, link: &NodeId, shortage: Shortage) {
+    // Earlier releases rank rooms only within a link.
+    if inner.compat.get().is_none_or(|compat| compat.get() < base::Release::V0_3) {
+        return;
+    }
     let mut last = slot.standing.0.lock();
     let should_yield = last.as_ref().is_some_and(|last| last.should_yield);
     *last = Some(Report { link: link.clone(), at: Instant::now(), shortage, should_yield });

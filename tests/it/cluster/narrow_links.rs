@@ -37,6 +37,7 @@ async fn shared_downlink_carries_the_most_watched_rooms_of_all_origins() -> Resu
     let dir = tempfile::tempdir()?;
     let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
     let [o1, o2, o3, e1] = &places;
+    places.iter().try_for_each(|place| place.append("[compat]\nrelease = \"0.3\"\n"))?;
     let wan = wan::between(&places, |_, _| 0)?;
     let _origins = tokio::try_join!(o1.start(), o2.start(), o3.start())?;
     let edge = e1.start().await?;

@@ -41,6 +41,7 @@ pub(super) fn start(
     let router = cluster::Router::new(client.clone(), config.route.distances());
     let upstreams = Arc::new(Upstreams::new(client.clone(), links.clone(), limits, tracer.clone()));
     upstreams.set_router(router.clone(), plan.region.clone());
+    upstreams.set_compat(rules.compat.clone());
     count_upstreams(&upstreams, metrics)?;
     show_limit(config, metrics)?;
     let coordinator: Arc<dyn audience::Coordinator> =
