@@ -37,7 +37,10 @@ pub(super) fn status(cluster: &Cluster) -> Vec<Finding> {
         let remedy = "once you no longer need to roll back, run tidewater cluster upgrade finish";
         findings.push(Check::Versions.warning("the last upgrade is not finished", remedy));
     } else if !versions.is_empty() {
-        findings.push(Check::Versions.ok(format!("all nodes run {names}")));
+        // A node may be down because the cluster refuses its release.
+        let are_all_up = cluster.nodes.iter().all(|node| is_up(&node));
+        let nodes = if are_all_up { "all nodes" } else { "the nodes that are up" };
+        findings.push(Check::Versions.ok(format!("{nodes} run {names}")));
     }
     // No warning: it is a valid choice, and scripts that expect a clean result must pass after an upgrade.
     if let Some(kept) = cluster.upgrade.as_ref().and_then(|upgrade| upgrade.earlier_behaviour()) {
@@ -216,6 +219,27 @@ mod tests {
             });
             let all = serde_json::from_value(json!({ "links": [link], "total": 1, "missing": [] }));
             assert_eq!(verdicts(&links(&all.unwrap())), [(status, expected)]);
+        }
+    }
+
+    #[test]
+    fn version_is_claimed_only_of_nodes_that_are_up() {
+        let node = |id, state, version| {
+            json!({
+                "id": id, "roles": ["edge"], "region": "eu", "state": state, "address": "10.0.0.1:7400",
+                "rooms": 0, "log": 3, "render": 4, "version": version,
+            })
+        };
+        for (second, expected) in [
+            (node("e2", "up", "0.3.0"), "all nodes run 0.3.0"),
+            (node("e2", "down", "0.2.0"), "the nodes that are up run 0.3.0"),
+        ] {
+            let cluster = json!({
+                "cluster": "c", "leader": "o1", "term": 1, "revision": 1, "members": [], "rooms": 0,
+                "nodes": [node("e1", "up", "0.3.0"), second],
+            });
+            let findings = status(&serde_json::from_value(cluster).unwrap());
+            assert!(verdicts(&findings).contains(&(Status::Ok, expected)), "{findings:?}");
         }
     }
 
