@@ -1,9 +1,16 @@
 //! An edge that lacks the capacity for its rooms, and has no other edge for a detour.
 
-use anyhow::{Result, ensure};
-use netlab::{ANY, Conditions};
+use std::time::Duration;
 
-use crate::fixtures::places::lay_out;
+use anyhow::{Context, Result, ensure};
+use media::flv::TagKind;
+use netlab::{ANY, Conditions};
+use testkit::flv;
+use testkit::publisher::{Clip, Publisher};
+use tokio::time::timeout;
+
+use crate::fixtures::crowd::{keep_pushing, settle_at};
+use crate::fixtures::places::{Place, lay_out};
 use crate::fixtures::shows::{NARROW, ROOMS, Shows, warns};
 use crate::fixtures::wan;
 
@@ -60,4 +67,82 @@ async fn shared_downlink_carries_the_most_watched_rooms_of_all_origins() -> Resu
     }
     wan.network.set(ANY, "e1", Conditions::CLEAN);
     shows.all_reach(until_ms).await
+}
+
+/// The test card with padding in each keyframe, and in each other video frame. An origin would remove filler data.
+fn padded_card(key_bytes: usize, other_bytes: usize) -> Result<Clip> {
+    const UNSPECIFIED_UNIT: u8 = 31;
+    const KEYFRAME: u8 = 1;
+    Ok(Clip::card()?.map_frames(|tag| {
+        if tag.kind == TagKind::Video {
+            let bytes = if tag.body[0] >> 4 == KEYFRAME { key_bytes } else { other_bytes };
+            let unit = [&[UNSPECIFIED_UNIT][..], &vec![0xff; bytes], &[0x80]].concat();
+            tag.body = [&tag.body[..], &(unit.len() as u32).to_be_bytes(), &unit].concat().into();
+        }
+    }))
+}
+
+/// Runs `watch` on a room of 0.6 Mbit/s at a distant edge whose downlink falls to 1.1 Mbit/s. The edge also records a
+/// room of 1080p size from another origin. Returns whether that has yielded.
+async fn watch_beside_a_recording(
+    release: &str,
+    watch: impl AsyncFnOnce(&mut flv::Viewer, &Place) -> Result<()>,
+) -> Result<bool> {
+    const DISTANT: Conditions = Conditions::round_trip_ms(150).loss(0.01);
+    let dir = tempfile::tempdir()?;
+    let places = lay_out(dir.path(), ["o1", "o2", "o3", "e1"]).await?;
+    let [o1, o2, o3, e1] = &places;
+    let settings = format!(
+        "[compat]\nrelease = \"{release}\"\n[record]\nstore = \"file:store\"\nmin_free = \"1MiB\"\n"
+    );
+    places.iter().try_for_each(|place| place.append(&settings))?;
+    let wan = wan::between(&places, |_, _| 0)?;
+    wan.network.set_both(ANY, "e1", DISTANT);
+    let _origins = tokio::try_join!(o1.start(), o2.start(), o3.start())?;
+    let edge = e1.start().await?;
+    let mut pushes = Vec::new();
+    for (origin, name, clip) in
+        [(o1, "watched", padded_card(1_300, 1_300)?), (o2, "large", padded_card(250_000, 10_000)?)]
+    {
+        let publisher = Publisher::connect(origin.at(1935), "live", name).await?;
+        pushes.push(keep_pushing(publisher.with_clip(clip)));
+        settle_at(origin, &format!("live/{name}")).await?;
+    }
+    let mut viewer = flv::Viewer::when_live(e1.at(8080), "/live/watched.flv").await?;
+    viewer.watch(|seen| seen.last_ms >= 5_000).await?;
+
+    wan.network.set(ANY, "e1", DISTANT.mbit(1.1));
+    let watched = watch(&mut viewer, e1).await;
+    let log = edge.log().lines().join("\n");
+    watched.with_context(|| log.clone())?;
+    Ok(log.contains("room yields the downlink"))
+}
+
+/// The recorded room tries to return once in this time, which can cost the viewer a few seconds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn shared_downlink_serves_a_viewer_before_a_recording() -> Result<()> {
+    let has_yielded = watch_beside_a_recording("0.3", async |viewer, _| {
+        let from_ms = viewer.seen().last_ms + 10_000;
+        let before = viewer.watch(|seen| seen.last_ms >= from_ms).await?.clone();
+        let seen = viewer.watch(|seen| seen.last_ms >= from_ms + 20_000).await?;
+        let played_ms = (seen.video - before.video) * 1000 / 30;
+        let has_played = played_ms * 100 >= u64::from(seen.last_ms - before.last_ms) * 70;
+        ensure!(has_played && !seen.ended, "{before:?}, {seen:?}");
+        Ok(())
+    });
+    ensure!(has_yielded.await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn clusters_of_0_2_rank_rooms_only_within_a_link() -> Result<()> {
+    let has_yielded = watch_beside_a_recording("0.2", async |viewer, edge| {
+        warns(edge, "suspended for lack of link capacity").await?;
+        let _still_watching = timeout(Duration::from_secs(8), viewer.watch(|_| false)).await;
+        Ok(())
+    });
+    ensure!(!has_yielded.await?);
+    Ok(())
 }
