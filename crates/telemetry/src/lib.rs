@@ -20,7 +20,8 @@ use prometheus::{
     IntCounterVec, IntGauge, Registry, TextEncoder,
     proto::{Metric, MetricFamily, MetricType},
 };
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing::Subscriber;
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::{
     EnvFilter, Layer, fmt::format::JsonFields, layer::SubscriberExt, registry, reload,
     util::SubscriberInitExt,
@@ -60,11 +61,11 @@ impl Logs {
         } else {
             lines.event_format(JsonLines).fmt_fields(JsonFields::new()).boxed()
         };
-        // The RTSP library logs URLs and headers, which hold the credentials of cameras.
-        let secrets =
-            Targets::new().with_default(LevelFilter::TRACE).with_target("retina", LevelFilter::OFF);
         // A second node of the same process (tests) keeps the first one's subscriber.
-        if registry::Registry::default().with(filter).with(lines).with(secrets).try_init().is_ok() {
+        if without_secrets(registry::Registry::default().with(filter).with(lines))
+            .try_init()
+            .is_ok()
+        {
             std::panic::set_hook(Box::new(log_panic));
         }
         Ok(Self { filter: handle })
@@ -77,6 +78,14 @@ impl Logs {
             tracing::warn!(%filter, %error, "log filter not changed");
         }
     }
+}
+
+/// Silences the RTSP library, which logs URLs and headers with the credentials of cameras.
+///
+/// This filter names no level. The most verbose one of all layers would apply to the cheap check of every `trace!`, of
+/// which `h2` and `quinn` pass dozens for each request and packet.
+fn without_secrets(subscriber: impl Subscriber) -> impl Subscriber {
+    subscriber.with(filter_fn(|metadata| !metadata.target().starts_with("retina")))
 }
 
 /// Logs a panic in the form of the other lines. Only the first has a backtrace, which is slow to resolve, unless
@@ -252,6 +261,17 @@ mod tests {
     fn metrics() -> Metrics {
         let versions = Versions { version: "1.2.3".into(), wire: 1, log: 2, render: 3 };
         Metrics::new(&versions).unwrap()
+    }
+
+    #[test]
+    fn secrets_are_silenced_without_raising_the_level() {
+        let subscriber =
+            without_secrets(registry::Registry::default().with(EnvFilter::new("info")));
+        assert_eq!(subscriber.max_level_hint(), Some(tracing::Level::INFO.into()));
+        tracing::subscriber::with_default(subscriber, || {
+            assert!(tracing::enabled!(target: "origin", tracing::Level::INFO));
+            assert!(!tracing::enabled!(target: "retina::client", tracing::Level::ERROR));
+        });
     }
 
     #[test]
