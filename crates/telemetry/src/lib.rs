@@ -55,17 +55,8 @@ impl Logs {
             LogFormat::Json => false,
         };
         stderr::start()?;
-        let lines = tracing_subscriber::fmt::layer().with_writer(|| stderr::Writer);
-        let lines = if human {
-            lines.with_ansi(std::io::stderr().is_terminal()).boxed()
-        } else {
-            lines.event_format(JsonLines).fmt_fields(JsonFields::new()).boxed()
-        };
         // A second node of the same process (tests) keeps the first one's subscriber.
-        if without_secrets(registry::Registry::default().with(filter).with(lines))
-            .try_init()
-            .is_ok()
-        {
+        if subscriber(filter, human).try_init().is_ok() {
             std::panic::set_hook(Box::new(log_panic));
         }
         Ok(Self { filter: handle })
@@ -80,12 +71,21 @@ impl Logs {
     }
 }
 
-/// Silences the RTSP library, which logs URLs and headers with the credentials of cameras.
-///
-/// This filter names no level. The most verbose one of all layers would apply to the cheap check of every `trace!`, of
+/// All layers. Only `filter` may name a level: the most verbose one would apply to the cheap check of every `trace!`, of
 /// which `h2` and `quinn` pass dozens for each request and packet.
-fn without_secrets(subscriber: impl Subscriber) -> impl Subscriber {
-    subscriber.with(filter_fn(|metadata| !metadata.target().starts_with("retina")))
+fn subscriber(
+    filter: reload::Layer<EnvFilter, registry::Registry>,
+    human: bool,
+) -> impl Subscriber {
+    let lines = tracing_subscriber::fmt::layer().with_writer(|| stderr::Writer);
+    let lines = if human {
+        lines.with_ansi(std::io::stderr().is_terminal()).boxed()
+    } else {
+        lines.event_format(JsonLines).fmt_fields(JsonFields::new()).boxed()
+    };
+    // The RTSP library logs URLs and headers with the credentials of cameras.
+    let secrets = filter_fn(|metadata| !metadata.target().starts_with("retina"));
+    registry::Registry::default().with(filter).with(lines).with(secrets)
 }
 
 /// Logs a panic in the form of the other lines. Only the first has a backtrace, which is slow to resolve, unless
@@ -265,8 +265,7 @@ mod tests {
 
     #[test]
     fn secrets_are_silenced_without_raising_the_level() {
-        let subscriber =
-            without_secrets(registry::Registry::default().with(EnvFilter::new("info")));
+        let subscriber = subscriber(reload::Layer::new(EnvFilter::new("info")).0, false);
         assert_eq!(subscriber.max_level_hint(), Some(tracing::Level::INFO.into()));
         tracing::subscriber::with_default(subscriber, || {
             assert!(tracing::enabled!(target: "origin", tracing::Level::INFO));
