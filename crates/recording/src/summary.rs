@@ -9,6 +9,8 @@ use crate::pauses::Pause;
 
 /// Difference between a broadcast's start or end, by its home's clock, and that of its media which is no loss.
 const TOLERANCE_MS: u64 = 5_000;
+/// Least mean length of consecutive segments.
+const MIN_SEGMENT_MS: u64 = 750;
 /// Media around a pause that is left out with it: segments are recorded whole.
 const PAUSE_MARGIN_MS: u64 = 22_000;
 
@@ -144,10 +146,13 @@ fn missing(runs: &[Run], stretches: &[Stretch], broadcast: &Broadcast) -> Vec<Mi
     let lacking = broadcast.first_msn.map_or(0, |msn| first.first_msn.saturating_sub(msn));
     let estimate_ms = first.start_ms.saturating_sub(lacking.saturating_mul(segment_ms));
     let start_ms = broadcast.start_ms.unwrap_or(estimate_ms).min(first.start_ms);
+    let late_ms = first.start_ms - start_ms;
+    // A room that moves before it has media skips more numbers than that time could have used.
+    let has_skipped = lacking.saturating_sub(1).saturating_mul(MIN_SEGMENT_MS) > late_ms;
     let lacks_start = match broadcast.first_msn {
         _ if broadcast.is_trimmed => false,
-        Some(msn) => first.first_msn > msn,
-        None => first.start_ms - start_ms > TOLERANCE_MS,
+        Some(_) if !has_skipped => lacking > 0,
+        _ => late_ms > TOLERANCE_MS,
     };
     // Filler shows that the publisher had left.
     let has_end = broadcast.has_ended || stretches.last().is_some_and(|it| it.ends_with_filler);

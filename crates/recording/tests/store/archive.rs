@@ -111,6 +111,23 @@ async fn visit_that_saves_an_older_outline_keeps_the_last_pack() -> Result<()> {
 }
 
 #[tokio::test]
+async fn numbers_that_a_new_home_has_skipped_are_no_missing_start() -> Result<()> {
+    for (first, late_ms, is_lost) in
+        [(120, 90, false), (8, 4_000, false), (120, 6_000, true), (1, 400, true), (3, 3_000, true)]
+    {
+        let dir = tempfile::tempdir()?;
+        let fixture = Fixture::open(dir.path())?;
+        let start_ms = Some(START_MS + first * 1000 - late_ms);
+        let broadcast = Broadcast { start_ms, first_msn: Some(0), ..Broadcast::default() };
+        fixture.uploader.note(&fixture.id, &broadcast);
+        fixture.record(first..first + 10, 5).await?;
+        let summary = fixture.library().current(&fixture.id).await?.summary;
+        assert_eq!(summary.is_incomplete, is_lost, "{first}: {summary:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn missing_start_middle_and_end_are_told_from_pauses() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let fixture = Fixture::open(dir.path())?;
