@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use quinn::{RecvStream, SendStream, VarInt};
+use quinn::{RecvStream, SendStream, VarInt, WriteError};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
 
@@ -138,7 +138,16 @@ impl Sender {
         let due = self.due.map(Instant::into_std);
         if let Some(turn) = self.egress.request(&self.traffic, due, bytes, &mut self.credit)? {
             let (what, after) = ("waiting for capacity on the link", self.timeout);
-            timeout(after, turn).await.map_err(|_| Error::TimedOut { what, after })??;
+            // quinn keeps sending a stream that the peer has stopped, and a keyframe can take a slow link for seconds.
+            // Other media is cancelled with its subscription.
+            let is_fetch = matches!(self.traffic, Traffic::Fetch);
+            tokio::select! {
+                biased;
+                turn = timeout(after, turn) => turn.map_err(|_| Error::TimedOut { what, after })??,
+                Ok(Some(code)) = self.stream.stopped(), if is_fetch => {
+                    return Err(Error::from_write(&WriteError::Stopped(code)));
+                }
+            }
         }
         while !chunks.is_empty() {
             let written = match timeout(self.timeout, self.stream.write_chunks(chunks)).await {
