@@ -164,8 +164,8 @@ impl Subscription {
                 self.opus = is_wanted.then(|| self.source.opus().listen());
                 None
             }
-            FromEdge::Yields(is_yielding) => {
-                self.segments.flow.set_yielding(is_yielding);
+            FromEdge::Verdict(verdict) => {
+                self.segments.flow.set_verdict(verdict);
                 None
             }
             _ => None,

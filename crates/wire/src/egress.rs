@@ -22,7 +22,7 @@ pub use scheduler::FlowState;
 use scheduler::{Class, FlowId, Purpose, Scheduler};
 
 use crate::Error;
-use crate::replica::Shortage;
+use crate::replica::{Shortage, Verdict};
 
 /// Sending time that quinn is given in advance: enough to outlast the wake-up of a writer. Live media gets twice that,
 /// so that it does not wait for backfill.
@@ -88,10 +88,10 @@ impl Flow {
         self.0.egress.state().scheduler.set_rate(self.0.id, bytes_per_second);
     }
 
-    /// Suspends it without probing, because the receiver needs the capacity for another link, or ends that.
-    pub fn set_yielding(&self, is_yielding: bool) {
+    /// Applies the receiver's decision between this flow and those of its other links.
+    pub fn set_verdict(&self, verdict: Verdict) {
         let mut state = self.0.egress.state();
-        state.scheduler.set_yielding(self.0.id, is_yielding);
+        state.scheduler.set_verdict(now(), self.0.id, verdict);
         self.0.egress.start_ticks(&mut state);
     }
 
@@ -341,6 +341,10 @@ impl Egress {
         state.is_ticking = !state.scheduler.is_idle();
         state.release();
         state.is_ticking
+    }
+
+    fn granted_rate(&self) -> u64 {
+        self.state().scheduler.granted_rate()
     }
 
     fn charge(&self, bytes: u64) {

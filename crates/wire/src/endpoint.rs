@@ -10,6 +10,7 @@
 mod accept;
 mod batching;
 mod dispatch;
+pub mod gauge;
 mod membership;
 pub mod metrics;
 mod peer;

@@ -18,6 +18,7 @@
 //! | [`endpoint`], [`links`] | accepting, dialling and dispatching; one connection per node |
 //! | [`envelope`] | datagrams on their way through a third node |
 //! | [`egress`] | congestion control, and the order in which a connection sends |
+//! | [`gauge`] | the spare capacity of the path from a peer |
 //! | [`control`] | requests to the control plane |
 //! | [`contribute`], [`replica`] | media from the ingest node to a room's home, and from there to its subscribers |
 //! | [`room`], [`events`] | chat, likes and gifts; the ledger of gifts |
@@ -60,7 +61,7 @@ pub use base::{
     RoomId, file_version, id, system_certificates, text_file, trace,
 };
 pub use crypto::crypto_provider;
-pub use endpoint::{Endpoint, Limits, Peer, metrics, service};
+pub use endpoint::{Endpoint, Limits, Peer, gauge, metrics, service};
 pub use error::Error;
 pub use extensible::Extensible;
 pub use hello::Hello;

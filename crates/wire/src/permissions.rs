@@ -117,6 +117,7 @@ rules!(StreamKind, |_sender| {
     Opus => EDGE,
     RoomEvents => EDGE,
     Signal => EDGE,
+    Gauge => EDGE,
     Contribute => ORIGIN,
     Donate => ORIGIN,
     Transcode => ORIGIN,

@@ -182,9 +182,20 @@ pub enum FromEdge {
     Refused(u64),
     /// Whether the subscriber has WebRTC viewers that need [`FromHome::Opus`]. Since 0.3.0.
     WantsOpus(bool),
-    /// Whether the subscription is to be suspended without probing, for rooms on the subscriber's other links. Only
-    /// after [`FromHome::Shortage`].
-    Yields(bool),
+    /// The subscriber's decision between rooms on its several links. Only after [`FromHome::Shortage`].
+    Verdict(Verdict),
+}
+
+/// The place of a subscription among those of other links, with which it shares the subscriber's downlink.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    /// It competes with them.
+    #[default]
+    Competes,
+    /// It is to be suspended without probing.
+    Yields,
+    /// Others yield to it. Its link is to take their capacity, and to keep sending [`FromHome::Shortage`].
+    Favoured,
 }
 
 /// Asks for the bytes of one segment again, on its own bidirectional stream (`StreamKind::Fetch`).

@@ -29,6 +29,7 @@
 /// | 21 Padding | dialler | one | bytes that are not read, after a change of path |
 /// | 22 Api | any | both | a call of the HTTP API to a control node, and its response |
 /// | 23 LedgerBackup | control node | both | the ID of the SQLite ledger, then a copy of it while it stays open |
+/// | 24 Gauge | edge | both | a number of bytes, then that much padding |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the table above says what each is")]
@@ -57,11 +58,12 @@ pub enum StreamKind {
     Padding = 21,
     Api = 22,
     LedgerBackup = 23,
+    Gauge = 24,
 }
 
 impl StreamKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::Hello,
         Self::Control,
         Self::Watch,
@@ -86,6 +88,7 @@ impl StreamKind {
         Self::Padding,
         Self::Api,
         Self::LedgerBackup,
+        Self::Gauge,
     ];
 
     /// The byte on the wire.
@@ -134,6 +137,7 @@ impl StreamKind {
             Self::Padding => "padding",
             Self::Api => "api",
             Self::LedgerBackup => "ledger_backup",
+            Self::Gauge => "gauge",
         }
     }
 }
@@ -154,7 +158,7 @@ mod tests {
             assert_eq!(usize::from(kind.byte()), byte, "the list is dense and in order");
             assert_eq!(StreamKind::from_byte(kind.byte()), Some(kind));
         }
-        assert_eq!(StreamKind::from_byte(24), None);
+        assert_eq!(StreamKind::from_byte(25), None);
         assert_eq!(StreamKind::from_byte(255), None);
     }
 }

@@ -1,19 +1,21 @@
 //! Ranks feeds across the links to several origins, which may share this edge's downlink.
 //!
-//! In: what senders report while their links lack capacity. Out: whether each feed should yield, which its sender is
+//! In: what senders report while their links lack capacity. Out: a verdict on each feed, which its sender is
 //! told in response. A sender ranks only the feeds of its own link, and the network divides a bottleneck equally between
 //! links. The decisions are in [`policy`]; this task runs only while there are reports.
 
 mod policy;
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::info;
-use wire::NodeId;
-use wire::replica::{BEAT_INTERVAL_MS, Shortage};
+use wire::replica::{BEAT_INTERVAL_MS, Shortage, Verdict};
+use wire::{Peer, gauge};
 
 use super::{Inner, Slot};
 use policy::{Feed, Policy, State};
@@ -28,38 +30,46 @@ pub(super) type Running = Arc<tokio::sync::Mutex<()>>;
 
 /// The last report on a feed, and the decision on it.
 #[derive(Debug, Default)]
-pub(super) struct Standing(Mutex<Option<Report>>);
+pub(super) struct Standing {
+    report: Mutex<Option<Report>>,
+    /// The time before which it fetches nothing.
+    held_until: Mutex<Option<Instant>>,
+}
 
 #[derive(Debug)]
 struct Report {
-    link: NodeId,
+    link: Weak<Peer>,
     at: Instant,
     shortage: Shortage,
-    should_yield: bool,
+    verdict: Verdict,
 }
 
 impl Standing {
-    pub(super) fn should_yield(&self) -> bool {
-        self.0.lock().as_ref().is_some_and(|report| report.should_yield)
+    pub(super) fn verdict(&self) -> Verdict {
+        self.report.lock().as_ref().map_or_default(|report| report.verdict)
     }
 
-    /// Ends when the feed should yield.
-    pub(super) async fn yields(&self) {
-        while !self.should_yield() {
+    pub(super) fn should_yield(&self) -> bool {
+        self.verdict() == Verdict::Yields
+    }
+
+    /// Ends when the feed's fetches would take capacity that other rooms need.
+    pub(super) async fn stops_fetches(&self) {
+        while !self.should_yield() && *self.held_until.lock() <= Some(Instant::now()) {
             sleep(TICK).await;
         }
     }
 }
 
 /// Takes the report of the node that sends the feed of `slot`.
-pub(super) fn report(inner: &Arc<Inner>, slot: &Slot, link: &NodeId, shortage: Shortage) {
+pub(super) fn report(inner: &Arc<Inner>, slot: &Slot, link: &Arc<Peer>, shortage: Shortage) {
     // Earlier releases rank rooms only within a link.
     if inner.compat.get().is_none_or(|compat| compat.get() < base::Release::V0_3) {
         return;
     }
-    let mut last = slot.standing.0.lock();
-    let should_yield = last.as_ref().is_some_and(|last| last.should_yield);
-    *last = Some(Report { link: link.clone(), at: Instant::now(), shortage, should_yield });
+    let mut last = slot.standing.report.lock();
+    let verdict = last.as_ref().map_or_default(|last| last.verdict);
+    *last = Some(Report { link: Arc::downgrade(link), at: Instant::now(), shortage, verdict });
     drop(last);
     let Ok(running) = Arc::clone(&inner.arbiter).try_lock_owned() else { return };
     let edge = Arc::clone(inner);
@@ -70,7 +80,7 @@ pub(super) fn report(inner: &Arc<Inner>, slot: &Slot, link: &NodeId, shortage: S
 }
 
 async fn run(inner: &Inner) {
-    let mut policy = Policy::default();
+    let (mut policy, mut gauges) = (Policy::default(), None);
     loop {
         let now = Instant::now();
         let (slots, feeds): (Vec<_>, Vec<_>) = inner
@@ -82,11 +92,24 @@ async fn run(inner: &Inner) {
             return;
         }
         policy.tick(now, &feeds, inner.links.endpoint().received_bytes());
+        if policy.is_gauging() {
+            let running = gauges.get_or_insert_with(|| start_gauges(&slots));
+            while running.try_join_next().is_some() {}
+            if running.is_empty() {
+                policy.end_gauging(now, &feeds);
+            }
+        }
+        gauges.take_if(|_| !policy.is_gauging());
+        for slot in policy.held_back().filter_map(|id| inner.rooms.get(id)) {
+            *slot.standing.held_until.lock() = Some(now + 2 * TICK);
+        }
         for slot in slots {
-            let should_yield = policy.should_yield(&slot.id);
-            let mut report = slot.standing.0.lock();
+            let verdict = policy.verdict(&slot.id);
+            let mut report = slot.standing.report.lock();
             let Some(report) = report.as_mut() else { continue };
-            if !std::mem::replace(&mut report.should_yield, should_yield) && should_yield {
+            if std::mem::replace(&mut report.verdict, verdict) != verdict
+                && verdict == Verdict::Yields
+            {
                 info!(room = %slot.id, "room yields the downlink to rooms from other nodes");
             }
         }
@@ -94,9 +117,20 @@ async fn run(inner: &Inner) {
     }
 }
 
+/// Starts a gauge on each link with a feed that yields.
+fn start_gauges(slots: &[Arc<Slot>]) -> JoinSet<Result<(), wire::Error>> {
+    let link = |slot: &Arc<Slot>| {
+        let report = slot.standing.report.lock();
+        let peer = report.as_ref().filter(|it| it.verdict == Verdict::Yields)?.link.upgrade()?;
+        Some((peer.id(), peer))
+    };
+    let links: HashMap<_, _> = slots.iter().filter_map(link).collect();
+    links.into_values().map(gauge::run).collect()
+}
+
 /// The feed of `slot` if it has a recent report. An older one is dropped, and its decision with it.
 fn feed(slot: &Slot, now: Instant) -> Option<Feed<wire::FeedId>> {
-    let mut report = slot.standing.0.lock();
+    let mut report = slot.standing.report.lock();
     report.take_if(|report| now > report.at + REPORT_LIFE);
     let Report { link, shortage, .. } = report.as_ref()?;
     let Shortage { viewers, bytes_per_second: rate, is_late, is_suspended } = *shortage;
@@ -105,5 +139,5 @@ fn feed(slot: &Slot, now: Instant) -> Option<Feed<wire::FeedId>> {
         true => State::Late,
         false => State::Playing,
     };
-    Some(Feed { key: slot.id.clone(), link: link.clone(), viewers, rate, state })
+    Some(Feed { key: slot.id.clone(), link: link.upgrade()?.node().clone(), viewers, rate, state })
 }

@@ -41,8 +41,7 @@ impl Fetch for Fetcher {
         Box::pin(async move {
             let fetched = tokio::select! {
                 biased;
-                // A recorder's fetches would take the capacity that the room has given up.
-                () = slot.standing.yields() => return false,
+                () = slot.standing.stops_fetches() => return false,
                 fetched = timeout(FETCH_TIMEOUT, run(&slot, &feed, epoch, msn)) => fetched,
             };
             match fetched {

@@ -12,7 +12,7 @@ use replication::{Error, Input, Upstream};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use wire::audience::{Audience, Count, MAX_COUNTS};
-use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, Shortage, Subscribe};
+use wire::replica::{FromEdge, FromHome, MAX_CONTROL_BYTES, Resume, Shortage, Subscribe, Verdict};
 use wire::service::StreamKind;
 use wire::stream::{Receiver, Sender};
 use wire::version::{V0_2, V0_3};
@@ -66,8 +66,8 @@ pub(super) struct Session {
     /// Whether Opus has been requested.
     pub(super) has_opus: bool,
     older_opus: Option<AbortOnDropHandle<()>>,
-    /// Whether the node has been told that the room yields.
-    is_yielding: bool,
+    /// The last one that the node was told.
+    verdict: Verdict,
     _sink: SinkGuard,
     _role: Option<RoleGuard>,
 }
@@ -127,7 +127,7 @@ pub(super) async fn open(
         receiver,
         has_opus,
         older_opus: None,
-        is_yielding: false,
+        verdict: Verdict::Competes,
         _sink: sink,
         _role: role,
     })
@@ -209,10 +209,10 @@ impl Session {
         if matches!(self.route, Route::Detour(_)) {
             return Ok(());
         }
-        arbiter::report(inner, slot, self.peer.node(), shortage);
-        let is_yielding = slot.standing.should_yield();
-        if std::mem::replace(&mut self.is_yielding, is_yielding) != is_yielding {
-            self.sender.write_message(&FromEdge::Yields(is_yielding)).await?;
+        arbiter::report(inner, slot, &self.peer, shortage);
+        let verdict = slot.standing.verdict();
+        if std::mem::replace(&mut self.verdict, verdict) != verdict {
+            self.sender.write_message(&FromEdge::Verdict(verdict)).await?;
         }
         Ok(())
     }

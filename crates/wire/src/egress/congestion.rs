@@ -99,6 +99,10 @@ const CLAIMED_SHARE: f64 = 0.48;
 const CLAIM_HOLDS: Range<f64> = 0.75..1.6;
 /// Time for which a claim lasts: CUBIC takes this long to fill a deep buffer.
 const CLAIM_LIFE: Duration = Duration::from_secs(60);
+/// Factor on a granted rate, for packet headers and retransmissions.
+const GRANTED_GAIN: f64 = 1.1;
+/// Multiple of the measured capacity up to which it counts, since the path may be narrower than the receiver thinks.
+const GRANTED_STEP: f64 = 1.25;
 /// Time after congestion in which the window stays close to the bandwidth-delay product.
 const CAUTION: Duration = Duration::from_secs(3);
 /// Products that it may reach then.
@@ -141,6 +145,7 @@ pub(super) struct Congestion {
     outage_end: Option<Instant>,
     /// End of the last pause or outage.
     resumed_at: Option<Instant>,
+    granted_rate: u64,
 }
 
 /// What was observed since a round began. It ends when a packet that was sent in it is acknowledged.
@@ -204,6 +209,7 @@ impl Congestion {
             lost_at: None,
             outage_end: None,
             resumed_at: None,
+            granted_rate: 0,
         }
     }
 
@@ -294,8 +300,13 @@ impl Congestion {
             self.end_round(now, &round);
             let has_overflowed = round.lost > 0 && self.congested_at == Some(now);
             let floor = if has_overflowed { scaled(small, BETA).max(MIN_WINDOW) } else { small };
-            self.window = self.window.min(self.ceiling()).max(floor);
+            self.window = self.window.min(self.ceiling()).max(floor).max(self.granted_window());
         }
+    }
+
+    /// Sets the rate that the receiver has made room for, by stopping its other flows on the bottleneck.
+    pub(super) fn set_granted_rate(&mut self, bytes_per_second: u64) {
+        self.granted_rate = bytes_per_second;
     }
 
     /// Takes a loss of `bytes`; zero is an ECN mark.
@@ -465,6 +476,17 @@ impl Congestion {
         self.overflow_queue = None;
         // Two fifths of the rate remain if the delay is not this flow's.
         self.window = window.min(product(rate * 0.8, self.min_rtt.max(round.min_rtt / 2)));
+    }
+
+    /// The window that carries the granted rate, unless the path shows that it lacks the capacity. CUBIC would leave the
+    /// freed share unused for seconds, and give it up again for random loss behind a short queue.
+    fn granted_window(&self) -> u64 {
+        let is_draining = matches!(self.phase, Phase::Draining { .. });
+        if is_draining || self.heavy_rounds > 0 || self.queue > ALLOWED_QUEUE {
+            return 0;
+        }
+        let rate = (GRANTED_GAIN * self.granted_rate as f64).min(GRANTED_STEP * self.capacity);
+        product(rate, self.min_rtt + CERTAIN_QUEUE)
     }
 
     /// The largest window, which also bounds the pace of bursts.

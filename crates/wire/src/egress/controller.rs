@@ -65,6 +65,7 @@ impl Controller for PathController {
         if self.egress.has_new_path.swap(false, Ordering::Relaxed) {
             *congestion = Congestion::after_outage(now);
         }
+        congestion.set_granted_rate(self.egress.granted_rate());
         congestion.on_ack(now, sent, bytes, !app_limited);
         let min_rtt = congestion.min_rtt().unwrap_or_default();
         // Before its first sample quinn reports a guess, and after an outage a mean that includes it. Leases follow this.

@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::replica::Shortage;
+use crate::replica::{Shortage, Verdict};
 
 /// Lateness at which a flow that does not fit is suspended, on a congested link.
 const DEADLINE: Duration = Duration::from_millis(600);
@@ -27,6 +27,8 @@ const LEADING_DEADLINE: Duration = Duration::from_secs(3);
 const LEADING_MEMORY: Duration = Duration::from_millis(2500);
 /// Lateness at which a flow is suspended without congestion, as on a link that returns from an outage.
 const LONG_DEADLINE: Duration = Duration::from_secs(4);
+/// The same for a favoured flow. It has fallen behind before the others yielded, and is catching up.
+const FAVOURED_DEADLINE: Duration = Duration::from_secs(6);
 /// Percent of its last level at which the capacity counts as grown. BBR ends its startup by the same rule.
 const GROWN_PERCENT: u64 = 125;
 /// Time after which that level follows the capacity down.
@@ -107,6 +109,10 @@ pub(super) struct Scheduler<T> {
     skipped: Duration,
     /// The last tick with a flow that was suspended, or late on a congested link.
     short_at: Option<Instant>,
+    /// The flows that those of the receiver's other links yield to.
+    favoured: BTreeSet<FlowId>,
+    /// The rates of those and of the other live flows, at the last tick.
+    needed_rate: u64,
 }
 
 #[derive(Debug)]
@@ -149,6 +155,8 @@ impl<T> Scheduler<T> {
             lateness: Duration::ZERO,
             skipped: Duration::ZERO,
             short_at: None,
+            favoured: BTreeSet::new(),
+            needed_rate: 0,
         }
     }
 
@@ -173,6 +181,7 @@ impl<T> Scheduler<T> {
 
     pub(super) fn remove(&mut self, flow: FlowId) {
         self.flows.remove(&flow);
+        self.favoured.remove(&flow);
     }
 
     pub(super) fn set_viewers(&mut self, flow: FlowId, viewers: u64) {
@@ -187,14 +196,23 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Has the next tick suspend a flow and keep it from probing, or ends that.
-    pub(super) fn set_yielding(&mut self, flow: FlowId, is_yielding: bool) {
-        if let Some(flow) = self.flows.get_mut(&flow) {
-            flow.is_yielding = is_yielding;
+    /// The next tick suspends a flow that yields. For one that is favoured, the capacity is about to grow.
+    pub(super) fn set_verdict(&mut self, now: Instant, id: FlowId, verdict: Verdict) {
+        let Some(flow) = self.flows.get_mut(&id) else { return };
+        flow.is_yielding = verdict == Verdict::Yields;
+        if verdict != Verdict::Favoured {
+            self.favoured.remove(&id);
+        } else if self.favoured.insert(id) {
+            self.grown_at = Some(now);
         }
     }
 
-    /// The situation of a subscription, if the link lacks capacity for any flow.
+    /// The rate that the receiver has made room for; 0 unless a flow is favoured.
+    pub(super) fn granted_rate(&self) -> u64 {
+        if self.favoured.is_empty() { 0 } else { self.needed_rate }
+    }
+
+    /// The situation of a subscription, if the link lacks capacity for any flow, or has it only at the cost of another.
     pub(super) fn shortage(
         &self,
         now: Instant,
@@ -204,7 +222,10 @@ impl<T> Scheduler<T> {
         let is_within = |at: Option<Instant>, time| at.is_some_and(|at| now < at + time);
         let is_congested = is_within(congested_at, CONGESTION_MEMORY);
         let memory = if is_congested { CONGESTED_SHORTAGE_MEMORY } else { SHORTAGE_MEMORY };
-        let flow = is_within(self.short_at, memory).then(|| self.flows.get(&flow))??;
+        let is_short = !self.favoured.is_empty() || is_within(self.short_at, memory);
+        // A queue is weak evidence of a shared bottleneck, but a recorder can fetch later what it has missed.
+        let is_dispensable = |flow: &Flow| is_congested && flow.viewers == Some(0);
+        let flow = self.flows.get(&flow).filter(|flow| is_short || is_dispensable(flow))?;
         Some(Shortage {
             viewers: flow.viewers?,
             bytes_per_second: flow.rate,
@@ -292,6 +313,10 @@ impl<T> Scheduler<T> {
         {
             self.short_at = Some(now);
         }
+        let is_needed = |(id, flow): &(&FlowId, &Flow)| {
+            flow.state == FlowState::Live || self.favoured.contains(id)
+        };
+        self.needed_rate = self.flows.iter().filter(is_needed).map(|(_, flow)| flow.rate).sum();
         // Ranks have changed, media has become due, and suspended flows lose their places.
         for ((.., arrival), (purpose, writer)) in std::mem::take(&mut self.waiting) {
             if let Some(key) = self.key(now, purpose, arrival) {
@@ -353,6 +378,7 @@ impl<T> Scheduler<T> {
                 flow.late_at = (is_live && is_congested).then_some(now);
             }
             let deadline = match flow.fits {
+                _ if is_live && self.favoured.contains(&id) => FAVOURED_DEADLINE,
                 _ if !is_congested => LONG_DEADLINE,
                 _ if is_live && (Some(id) == first || now < flow.leads_until) => LEADING_DEADLINE,
                 true => FITTING_DEADLINE,

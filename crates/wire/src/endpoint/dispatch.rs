@@ -13,7 +13,7 @@ use tokio::{
 use tracing::Instrument;
 
 use super::{
-    Peer, Shared, metrics::Metrics, read, service::Stream, transport::first_stream_limits,
+    Peer, Shared, gauge, metrics::Metrics, read, service::Stream, transport::first_stream_limits,
 };
 use crate::{
     Error, StreamKind,
@@ -153,6 +153,13 @@ async fn serve(
     // A control stream stays open to a removed node, to carry the reason.
     if kind != StreamKind::Control && peer.authorize(&kind).is_err() {
         return reset(sender, receiver, ResetCode::Forbidden);
+    }
+    if kind == StreamKind::Gauge
+        && let Some(sender) = sender
+    {
+        // The peer ends a gauge by dropping its requests.
+        let _ = gauge::serve(sender, receiver).await;
+        return;
     }
     let service = read(&shared.services).of(kind);
     let Some(service) = service else {

@@ -9,5 +9,6 @@ mod handshake;
 mod harness;
 mod lifecycle;
 mod links;
+mod narrow;
 mod partition;
 mod redundancy;

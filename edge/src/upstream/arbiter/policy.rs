@@ -1,13 +1,14 @@
 //! Which feeds yield to those of other links. Pure.
 //!
-//! In: the feeds of the links that lack capacity, the bytes received from each node, and the time. Out: the feeds that
-//! their senders should suspend without probing.
+//! In: the feeds of the links that lack capacity, the bytes received from each node, and the time. Out: a verdict on
+//! each feed, and when to gauge the spare capacity.
 //!
 //! The rate of these links together is filled with feeds in the order of their viewers. If one that fits is short of
-//! capacity, those of other links that do not surely fit yield for a round. Then they return, in growing numbers, until
-//! a feed is short again. Only the result shows whether the links share a bottleneck: a link whose feed stays suspended
-//! is narrow itself, and is not helped again for a while.
+//! capacity, those of other links that do not surely fit yield. From time to time gauges fill the spare capacity, and
+//! the feeds that then fit return. Only the result shows whether the links share a bottleneck: a link whose feed stays
+//! suspended is narrow itself, and is not helped again for a while.
 
+mod round;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use wire::NodeId;
+use wire::replica::Verdict;
+
+use round::Round;
 
 /// Time over which a rate is measured, and for which the highest one counts as the capacity.
 const RATE_SPAN: Duration = Duration::from_secs(1);
@@ -26,22 +30,23 @@ const CAPACITY_LIFE: Duration = Duration::from_secs(3);
 /// rest, which is more for small rooms.
 const FITTING_PERCENT: u64 = 95;
 const SURE_PERCENT: u64 = 80;
+/// Percent of the spare capacity that feeds may take beyond that when they return. A large one leaves little for bursts.
+const SPARE_PERCENT: u64 = 66;
 /// Percent of the oldest rate above which the newest shows that congestion windows are still opening.
 const GROWN_PERCENT: u64 = 125;
 /// Time for which a feed must be short before playing feeds yield to it. Senders recover from an outage within it.
 const LASTING: Duration = Duration::from_secs(3);
+/// The same before feeds without viewers do. It leaves the short feed time to catch up before its deadline.
+const LASTING_UNWATCHED: Duration = Duration::from_millis(1500);
 /// Time for which it may play in between.
 const RELIEF: Duration = Duration::from_millis(1500);
-/// First and longest round. After each, a feed probes for capacity, which can delay those that play.
-const FIRST_ROUND: Duration = Duration::from_secs(10);
-const MAX_ROUND: Duration = Duration::from_secs(30);
-/// Time for which feeds that return are observed before more do.
-const RETURN_STEP: Duration = Duration::from_secs(3);
-/// Time in which a suspended feed resumes if yielding helps it.
-const RESUME_TIME: Duration = FIRST_ROUND;
-/// First and longest time for which a link counts as narrow.
-const FIRST_NARROW: Duration = Duration::from_secs(60);
-const MAX_NARROW: Duration = Duration::from_secs(1_920);
+/// Time for which a feed that has returned yields at the first sign, and others stay favoured. A recorder fetches its
+/// live window meanwhile.
+const PROBATION: Duration = Duration::from_secs(30);
+/// First and longest time for which a link counts as narrow, and for which only feeds that surely fit return after one
+/// has failed its probation.
+const FIRST_SETBACK: Duration = Duration::from_secs(60);
+const MAX_SETBACK: Duration = Duration::from_secs(1_920);
 
 #[derive(Debug, Clone)]
 pub(super) struct Feed<K> {
@@ -83,21 +88,10 @@ pub(super) struct Policy<K> {
     /// First and last time at which a feed was late, or suspended without yielding.
     short: HashMap<K, (Instant, Instant)>,
     round: Option<Round<K>>,
-    last_round: Option<Period>,
+    /// The feeds on probation, and its end.
+    returned: HashMap<K, Instant>,
+    caution: Option<Period>,
     narrow: HashMap<NodeId, Period>,
-}
-
-#[derive(Debug)]
-struct Round<K> {
-    period: Period,
-    yielding: HashSet<K>,
-    /// The feeds that have stopped yielding since the period ended.
-    returned: HashSet<K>,
-    /// The feeds that they yield to, and since when.
-    awaited: HashMap<K, Instant>,
-    /// The capacity at the start, and the rates of the feeds that have stopped playing since.
-    capacity: u64,
-    freed: u64,
 }
 
 /// A time that doubles while its cause recurs.
@@ -108,9 +102,9 @@ struct Period {
 }
 
 impl Period {
-    fn after(last: Option<Self>, now: Instant, first: Duration, max: Duration) -> Self {
+    fn after(last: Option<Self>, now: Instant) -> Self {
         let last = last.filter(|last| last.is_recent(now));
-        let length = last.map_or(first, |last| (2 * last.length).min(max));
+        let length = last.map_or(FIRST_SETBACK, |last| (2 * last.length).min(MAX_SETBACK));
         Self { until: now + length, length }
     }
 
@@ -121,14 +115,42 @@ impl Period {
 
 impl<K> Default for Policy<K> {
     fn default() -> Self {
-        let (samples, short, narrow) = Default::default();
-        Self { samples, short, round: None, last_round: None, narrow }
+        let (samples, short, returned, narrow) = Default::default();
+        Self { samples, short, round: None, returned, caution: None, narrow }
     }
 }
 
 impl<K: Clone + Eq + Hash> Policy<K> {
-    pub(super) fn should_yield(&self, key: &K) -> bool {
-        self.round.as_ref().is_some_and(|round| round.yielding.contains(key))
+    pub(super) fn verdict(&self, key: &K) -> Verdict {
+        self.round.as_ref().map_or_default(|round| round.verdict(key))
+    }
+
+    /// The feeds that should fetch nothing for now. A recorder would take an equal share of the downlink.
+    pub(super) fn held_back(&self) -> impl Iterator<Item = &K> {
+        self.is_favoured_short().then(|| self.returned.keys()).into_iter().flatten()
+    }
+
+    /// Whether gauges should run on the links of the feeds that yield.
+    pub(super) fn is_gauging(&self) -> bool {
+        let times = self.round.as_ref().zip(self.samples.back());
+        times.is_some_and(|(round, (now, _))| round.is_gauging(*now))
+    }
+
+    /// Lets the feeds return that fit into what the gauges have shown.
+    pub(super) fn end_gauging(&mut self, now: Instant, feeds: &[Feed<K>]) {
+        let capacity = self.measured(feeds);
+        let playing = feeds.iter().filter(|feed| feed.state != State::Suspended);
+        let used = playing.fold(0, |sum, feed| feed.rate.saturating_add(sum)).min(capacity);
+        let most = if self.is_cautious(now) { SURE_PERCENT } else { FITTING_PERCENT };
+        let budget = (used + percent(capacity - used, SPARE_PERCENT))
+            .clamp(percent(capacity, SURE_PERCENT), percent(capacity, most));
+        let fitting = self.gauged(feeds, budget);
+        let Some(round) = &mut self.round else { return };
+        for feed in fitting {
+            round.let_return(feed);
+            self.returned.insert(feed.key.clone(), now + PROBATION);
+        }
+        round.end_gauging(now);
     }
 
     /// Call it several times a second.
@@ -136,29 +158,31 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         self.samples.retain(|(at, _)| now <= *at + CAPACITY_LIFE);
         self.samples.push_back((now, received));
         self.review_round(now, feeds);
-        let mut ranked: Vec<_> = feeds.iter().filter(|it| !self.should_yield(&it.key)).collect();
-        ranked.sort_by_key(|feed| Reverse(feed.rank()));
+        let ranked = ranked(feeds.iter().filter(|feed| !self.yields(feed)));
+        self.returned.retain(|_, until| now < *until);
         self.short.retain(|_, (_, last)| now < *last + RELIEF);
         for feed in ranked.iter().filter(|feed| feed.state != State::Playing) {
             self.short.entry(feed.key.clone()).or_insert((now, now)).1 = now;
         }
 
         let rates = self.rates(feeds);
-        let capacity = self.capacity(&rates);
+        let measured = rates.iter().copied().max().unwrap_or(0);
+        let capacity = self.round.as_ref().map_or(measured, |round| round.capacity(measured));
         let is_growing = rates.last().zip(rates.first()).is_none_or(|(newest, oldest)| {
             newest.saturating_mul(100) > oldest.saturating_mul(GROWN_PERCENT)
         });
         let (fitting, unsure) = self.fit(now, ranked, capacity);
-        let is_lasting = |feed: &&Feed<K>| {
-            let times = self.short.get(&feed.key).filter(|_| !is_growing);
-            times.is_some_and(|(since, last)| *last == now && now >= *since + LASTING)
-        };
-        let lasting = first_of_each_link(fitting.iter().copied().filter(is_lasting));
+        let [lasting, lasting_unwatched] = [LASTING, LASTING_UNWATCHED].map(|time| {
+            first_of_each_link(fitting.iter().copied().filter(|feed| {
+                let times = self.short.get(&feed.key).filter(|_| !is_growing);
+                times.is_some_and(|(since, last)| *last == now && now >= *since + time)
+            }))
+        });
         let late = first_of_each_link(fitting.iter().copied().filter(|it| it.state == State::Late));
-        let returned = self.round.as_ref().map(|round| round.returned.clone()).unwrap_or_default();
         for feed in unsure {
             // A probe has no viewers to lose, so it yields at the first sign.
-            let is_probe = feed.state == State::Suspended || returned.contains(&feed.key);
+            let is_probe = feed.state == State::Suspended || self.returned.contains_key(&feed.key);
+            let lasting = if feed.viewers == 0 { &lasting_unwatched } else { &lasting };
             let mut needy = lasting.iter().chain(late.iter().filter(|_| is_probe));
             if let Some(needy) = needy.find(|needy| feed.may_yield_to(needy)) {
                 self.have_yield(now, feed, needy, capacity);
@@ -166,24 +190,56 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         }
     }
 
-    /// Lets feeds return when the round's time is over, and all at once when it has not helped.
+    fn is_favoured_short(&self) -> bool {
+        self.short.keys().any(|key| self.verdict(key) == Verdict::Favoured)
+    }
+
+    fn is_cautious(&self, now: Instant) -> bool {
+        self.caution.is_some_and(|period| now < period.until)
+    }
+
+    fn yields(&self, feed: &Feed<K>) -> bool {
+        self.verdict(&feed.key) == Verdict::Yields
+    }
+
+    /// The feeds that yield, although they fit into `budget` behind the more-watched ones that play.
+    fn gauged<'a>(&self, feeds: &'a [Feed<K>], budget: u64) -> Vec<&'a Feed<K>> {
+        let (mut used, mut fitting) = (0_u64, Vec::new());
+        for feed in ranked(feeds.iter()) {
+            let total = used.saturating_add(feed.rate);
+            if self.yields(feed) && total <= budget {
+                fitting.push(feed);
+                used = total;
+            } else if !self.yields(feed) && feed.state != State::Suspended {
+                used = total;
+            }
+        }
+        fitting
+    }
+
+    /// Ends gauges once all feeds surely fit. Ends the round when all have passed their probation, when those that they
+    /// yield to have ended, or when it has not helped.
     fn review_round(&mut self, now: Instant, feeds: &[Feed<K>]) {
+        let yielding = feeds.iter().filter(|feed| self.yields(feed)).count();
+        if self.is_gauging()
+            && self.gauged(feeds, percent(self.measured(feeds), SURE_PERCENT)).len() == yielding
+        {
+            self.end_gauging(now, feeds);
+        }
         self.narrow.retain(|_, period| period.is_recent(now));
+        let is_favoured_short = self.is_favoured_short();
         let Some(round) = &mut self.round else { return };
-        let is_unhelped = |feed: &&Feed<K>| {
-            let times = round.awaited.get(&feed.key).zip(self.short.get(&feed.key));
-            feed.state == State::Suspended
-                && times.is_some_and(|(at, (since, _))| since <= at && now >= *at + RESUME_TIME)
-        };
-        let unhelped = first_of_each_link(feeds.iter().filter(is_unhelped));
-        let is_over = now >= round.period.until && !round.let_return(now, feeds);
-        if is_over || !unhelped.is_empty() {
-            self.last_round = self.round.take().map(|round| round.period);
+        if is_favoured_short {
+            round.postpone_gauging(now);
+        }
+        let unhelped = first_of_each_link(feeds.iter().filter(|feed| round.is_unhelped(now, feed)));
+        let is_needed = feeds.iter().any(|feed| self.verdict(&feed.key) == Verdict::Favoured);
+        if (yielding == 0 && self.returned.is_empty()) || !is_needed || !unhelped.is_empty() {
+            self.round = None;
         }
         for feed in unhelped {
             let last = self.narrow.remove(&feed.link);
-            self.narrow
-                .insert(feed.link.clone(), Period::after(last, now, FIRST_NARROW, MAX_NARROW));
+            self.narrow.insert(feed.link.clone(), Period::after(last, now));
         }
     }
 
@@ -199,11 +255,8 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         self.samples.iter().filter_map(rate).collect()
     }
 
-    /// What feeds have yielded counts, or one after the other would yield to a link that cannot use it.
-    fn capacity(&self, rates: &[u64]) -> u64 {
-        let measured = rates.iter().copied().max().unwrap_or(0);
-        let kept = |round: &Round<K>| round.capacity.min(measured.saturating_add(round.freed));
-        measured.max(self.round.as_ref().map_or(0, kept))
+    fn measured(&self, feeds: &[Feed<K>]) -> u64 {
+        self.rates(feeds).into_iter().max().unwrap_or(0)
     }
 
     /// The feeds of `ranked` that may fit, and those that do not surely fit. Some are in both.
@@ -218,11 +271,11 @@ impl<K: Clone + Eq + Hash> Policy<K> {
             let is_narrow = self.narrow.get(&feed.link).is_some_and(|period| now < period.until);
             let is_hopeless = is_narrow && feed.state == State::Suspended;
             let total = if is_hopeless { u64::MAX } else { used.saturating_add(feed.rate) };
-            if total <= capacity / 100 * FITTING_PERCENT {
+            if total <= percent(capacity, FITTING_PERCENT) {
                 used = total;
                 fitting.push(feed);
             }
-            if total > capacity / 100 * SURE_PERCENT {
+            if total > percent(capacity, SURE_PERCENT) {
                 unsure.push(feed);
             }
         }
@@ -230,41 +283,21 @@ impl<K: Clone + Eq + Hash> Policy<K> {
     }
 
     fn have_yield(&mut self, now: Instant, feed: &Feed<K>, needy: &Feed<K>, capacity: u64) {
-        let last = self.round.as_ref().map(|round| round.period).or(self.last_round);
-        let period = Period::after(last, now, FIRST_ROUND, MAX_ROUND);
-        let (yielding, returned, awaited) = Default::default();
-        let round = self.round.get_or_insert(Round {
-            period,
-            yielding,
-            returned,
-            awaited,
-            capacity,
-            freed: 0,
-        });
-        if !std::mem::take(&mut round.returned).is_empty() {
-            (round.period, round.capacity) = (period, capacity);
+        if self.returned.remove(&feed.key).is_some() && !self.is_cautious(now) {
+            self.caution = Some(Period::after(self.caution, now));
         }
-        round.yielding.insert(feed.key.clone());
-        let since = *round.awaited.entry(needy.key.clone()).or_insert(now);
-        if feed.state != State::Suspended {
-            round.freed = round.freed.saturating_add(feed.rate);
-            round.period.until = round.period.until.max(since + RESUME_TIME);
-        }
+        self.round.get_or_insert_with(|| Round::new(now, capacity)).have_yield(now, feed, needy);
     }
 }
 
-impl<K: Clone + Eq + Hash> Round<K> {
-    /// Lets the most-watched feeds return, one more than have so far. Returns false if none yields.
-    fn let_return(&mut self, now: Instant, feeds: &[Feed<K>]) -> bool {
-        let mut ranked: Vec<_> =
-            feeds.iter().filter(|it| self.yielding.contains(&it.key)).collect();
-        ranked.sort_by_key(|feed| Reverse(feed.rank()));
-        let mut keys = ranked.iter().map(|feed| feed.key.clone());
-        self.returned.extend(keys.by_ref().take(self.returned.len() + 1));
-        (self.yielding, self.freed, self.period.until) = (keys.collect(), 0, now + RETURN_STEP);
-        self.awaited.clear();
-        !ranked.is_empty()
-    }
+fn percent(rate: u64, percent: u64) -> u64 {
+    rate / 100 * percent
+}
+
+fn ranked<'a, K>(feeds: impl Iterator<Item = &'a Feed<K>>) -> Vec<&'a Feed<K>> {
+    let mut ranked: Vec<_> = feeds.collect();
+    ranked.sort_by_key(|feed| Reverse(feed.rank()));
+    ranked
 }
 
 fn first_of_each_link<'a, K>(feeds: impl Iterator<Item = &'a Feed<K>>) -> Vec<&'a Feed<K>> {

@@ -63,6 +63,23 @@ fn window_follows_the_capacity_down_and_up() {
 }
 
 #[test]
+fn granted_rate_is_taken_at_once_but_not_forced_on_a_narrower_path() {
+    let mut path = Path { capacity: 750e3, loss: 0.01, ..Path::new(150) };
+    path.run(10);
+    path.other = 100_000;
+    path.run(4);
+    path.other = 0;
+    path.congestion.set_granted_rate(600_000);
+    path.run(1);
+    let (used, _) = path.run(2);
+    assert!(used > 0.85, "{used}");
+    path.capacity = 150e3;
+    path.run(5);
+    let (used, queue) = path.run(10);
+    assert!(used > 0.8 && queue < 2 * MAX_QUEUE, "{used} {queue:?}");
+}
+
+#[test]
 fn only_overflows_shrink_a_small_window() {
     for (loss, expected) in [(0.0, SMALL_WINDOW), (0.3, MIN_WINDOW)] {
         let mut path = Path { loss, capacity: 5e4, ..Path::new(10) };

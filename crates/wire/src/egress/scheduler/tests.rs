@@ -151,12 +151,35 @@ fn deadlines_wait_while_the_capacity_grows() {
 fn flow_that_yields_is_suspended_and_does_not_probe() {
     let start = Instant::now();
     let mut scheduler = waiting(start, &[(Some(5), 100), (Some(1), 100)]);
-    scheduler.set_yielding(1, true);
+    scheduler.set_verdict(start, 1, Verdict::Yields);
     assert_eq!(scheduler.tick(start, 1000, None), [(1, FlowState::Suspended)]);
     assert_eq!(drain(&mut scheduler).len(), 1);
     assert_eq!(scheduler.tick(start + ms(5000), 1000, None), []);
-    scheduler.set_yielding(1, false);
+    scheduler.set_verdict(start, 1, Verdict::Competes);
     assert_eq!(scheduler.tick(start + ms(5050), 1000, None), [(1, FlowState::Probing)]);
+}
+
+#[test]
+fn favoured_flow_is_granted_its_rate_and_time_to_catch_up() {
+    let start = Instant::now();
+    let mut scheduler = waiting(start, &[(Some(5), 100)]);
+    assert_eq!(scheduler.shortage(start, 1, None), None);
+    scheduler.set_verdict(start, 1, Verdict::Favoured);
+    assert!(scheduler.shortage(start, 1, None).is_some(), "the receiver keeps ranking it");
+    let limit = start + FAVOURED_DEADLINE;
+    assert_eq!(scheduler.tick(limit, 1000, Some(limit)), []);
+    assert_eq!(scheduler.granted_rate(), 100);
+    assert_eq!(scheduler.tick(limit + ms(1), 1000, Some(limit)), [(1, FlowState::Suspended)]);
+    scheduler.set_verdict(limit, 1, Verdict::Competes);
+    assert_eq!(scheduler.granted_rate(), 0);
+}
+
+#[test]
+fn flow_without_viewers_is_reported_on_a_congested_link_although_all_keep_up() {
+    let now = Instant::now();
+    let scheduler = waiting(now, &[(Some(1), 100), (Some(0), 100)]);
+    assert_eq!([1, 2].map(|id| scheduler.shortage(now, id, Some(now)).is_some()), [false, true]);
+    assert_eq!(scheduler.shortage(now, 2, None), None);
 }
 
 #[test]

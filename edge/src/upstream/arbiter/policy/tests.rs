@@ -20,18 +20,40 @@ impl Edge {
 
     /// The feeds that yield after `seconds` with these reports, in which `rate` is received.
     fn run(&mut self, seconds: u64, rate: u64, feeds: &[(&'static str, State)]) -> String {
-        let feed = |&(key, state): &(&'static str, State)| {
-            let (link, viewers) = (NodeId::new(&key[..1]).unwrap(), key[1..].parse().unwrap());
-            Feed { key, link, viewers, rate: RATE, state }
-        };
-        let feeds: Vec<_> = feeds.iter().map(feed).collect();
+        let feeds = reports(feeds);
         for _ in 0..4 * seconds {
             (self.now, self.received) = (self.now + TICK, self.received + rate / 4);
             self.policy.tick(self.now, &feeds, [(feeds[0].link.clone(), self.received)].into());
         }
-        let yielding = feeds.iter().map(|it| it.key).filter(|key| self.policy.should_yield(key));
-        yielding.collect::<Vec<_>>().join(" ")
+        self.yielding(&feeds)
     }
+
+    /// The feeds that yield after the next gauges, which raise the received rate to `rate`.
+    fn gauge(&mut self, rate: u64, feeds: &[(&'static str, State)]) -> String {
+        self.wait_for_gauges(feeds);
+        self.run(2, rate, feeds);
+        self.policy.end_gauging(self.now, &reports(feeds));
+        self.yielding(&reports(feeds))
+    }
+
+    /// Returns the seconds that it has taken.
+    fn wait_for_gauges(&mut self, feeds: &[(&'static str, State)]) -> u64 {
+        let is_due = |_: &u64| self.policy.is_gauging() || self.run(1, RATE, feeds).is_empty();
+        (0..100).find(is_due).unwrap()
+    }
+
+    fn yielding(&self, feeds: &[Feed<&'static str>]) -> String {
+        let yielding = feeds.iter().filter(|feed| self.policy.yields(feed));
+        yielding.map(|feed| feed.key).collect::<Vec<_>>().join(" ")
+    }
+}
+
+fn reports(feeds: &[(&'static str, State)]) -> Vec<Feed<&'static str>> {
+    let feed = |&(key, state): &(&'static str, State)| {
+        let (link, viewers) = (NodeId::new(&key[..1]).unwrap(), key[1..].parse().unwrap());
+        Feed { key, link, viewers, rate: RATE, state }
+    };
+    feeds.iter().map(feed).collect()
 }
 
 #[test]
@@ -58,18 +80,94 @@ fn feed_that_barely_fits_yields_to_one_that_is_short_most_of_the_time() {
 }
 
 #[test]
-fn feeds_return_in_growing_numbers_and_yield_again_at_the_first_sign() {
+fn feed_without_viewers_yields_sooner() {
+    let feeds = [("a9", Late), ("b1", Playing), ("c0", Playing)];
+    assert_eq!(Edge::new().run(2, 150_000, &feeds), "c0");
+}
+
+#[test]
+fn only_feeds_that_fit_into_the_gauged_capacity_return() {
     let mut edge = Edge::new();
-    let feeds = |top, b4| {
-        [("a9", top), ("b4", b4), ("b3", Suspended), ("c2", Suspended), ("c1", Suspended)]
-    };
-    edge.run(2, 150_000, &feeds(Playing, Suspended));
-    assert_eq!(edge.run(1, 150_000, &feeds(Late, Suspended)), "b4 b3 c2 c1");
-    assert_eq!(edge.run(10, 150_000, &feeds(Playing, Suspended)), "b3 c2 c1");
-    assert_eq!(edge.run(1, 150_000, &feeds(Late, Playing)), "b4 b3 c2 c1");
-    for (seconds, expected) in [(20, "b3 c2 c1"), (3, "c1"), (3, "")] {
-        assert_eq!(edge.run(seconds, 150_000, &feeds(Playing, Suspended)), expected);
+    let feeds = |top| [("a9", top), ("b4", Suspended), ("c2", Suspended), ("c1", Suspended)];
+    assert_eq!(edge.run(2, 150_000, &feeds(Late)), "b4 c2 c1");
+    assert_eq!(edge.policy.verdict(&"a9"), Verdict::Favoured);
+    assert_eq!(edge.gauge(205_000, &feeds(Playing)), "b4 c2 c1");
+    assert_eq!(edge.gauge(400_000, &feeds(Playing)), "c1");
+    edge.wait_for_gauges(&feeds(Playing));
+    assert_eq!(edge.run(2, 510_000, &feeds(Playing)), "", "all surely fit, so gauges need not end");
+}
+
+#[test]
+fn large_feed_returns_only_with_room_for_bursts() {
+    let (mut edge, calm) = (Edge::new(), [("a9", Playing), ("b1", Suspended)]);
+    edge.run(2, 150_000, &[("a9", Late), ("b1", Suspended)]);
+    assert_eq!([230_000, 255_000].map(|rate| edge.gauge(rate, &calm)), ["b1", ""]);
+}
+
+#[test]
+fn feed_that_fails_its_probation_needs_more_capacity_for_a_while() {
+    let mut edge = Edge::new();
+    let feeds = |top, last| [("a9", top), ("a8", Playing), ("a7", Playing), ("b1", last)];
+    edge.run(2, 350_000, &feeds(Late, Suspended));
+    assert_eq!(edge.gauge(460_000, &feeds(Playing, Suspended)), "");
+    assert_eq!(edge.run(1, 420_000, &feeds(Late, Playing)), "b1");
+    let calm = feeds(Playing, Suspended);
+    assert_eq!([(); 4].map(|()| edge.gauge(460_000, &calm)), ["b1", "b1", "b1", ""]);
+}
+
+#[test]
+fn feed_that_has_returned_fetches_nothing_while_the_favoured_one_is_late() {
+    let mut edge = Edge::new();
+    edge.run(2, 150_000, &[("a9", Late), ("b0", Suspended)]);
+    assert_eq!(edge.gauge(400_000, &[("a9", Playing), ("b0", Suspended)]), "");
+    for (seconds, top, held) in [(1, Playing, 0), (1, Late, 1), (2, Playing, 0), (30, Late, 0)] {
+        edge.run(seconds, RATE, &[("a9", top)]);
+        assert_eq!(edge.policy.held_back().count(), held, "{seconds} s of {top:?}");
     }
+    assert_eq!(edge.policy.verdict(&"a9"), Verdict::Competes);
+}
+
+#[test]
+fn feed_that_catches_up_postpones_gauges_and_is_not_given_up_for_a_short_suspension() {
+    let (mut edge, late) = (Edge::new(), [("a9", Late), ("b1", Suspended)]);
+    edge.run(14, 150_000, &late);
+    assert_eq!(edge.run(2, 150_000, &[("a9", Suspended), ("b1", Suspended)]), "b1");
+    assert_eq!(edge.wait_for_gauges(&late), 26);
+}
+
+#[test]
+fn small_feed_does_not_return_in_place_of_a_large_one_that_plays() {
+    let mut edge = Edge::new();
+    edge.run(2, 150_000, &[("a9", Late), ("b1", Suspended)]);
+    let mut feeds = reports(&[("a9", Playing), ("b1", Suspended)]);
+    (feeds[0].rate, feeds[1].rate) = (145_000, 30_000);
+    edge.policy.end_gauging(edge.now, &feeds);
+    assert_eq!(edge.yielding(&feeds), "b1");
+}
+
+#[test]
+fn gauges_become_rarer() {
+    let (mut edge, calm) = (Edge::new(), [("a9", Playing), ("b1", Suspended)]);
+    edge.run(2, 150_000, &[("a9", Late), ("b1", Suspended)]);
+    for seconds in [10, 20, 20] {
+        assert_eq!(edge.gauge(150_000, &calm), "b1");
+        assert_eq!(edge.wait_for_gauges(&calm), seconds);
+    }
+}
+
+#[test]
+fn feed_returns_when_the_favoured_one_has_ended_or_lost_its_rank() {
+    let short = [("a9", Late), ("b1", Suspended)];
+    let mut edge = Edge::new();
+    assert_eq!(edge.run(2, 150_000, &short), "b1");
+    assert_eq!(edge.run(1, 150_000, &short[1..]), "");
+
+    let mut edge = Edge::new();
+    edge.run(2, 150_000, &short);
+    let mut feeds = reports(&[("a9", Playing), ("b1", Suspended)]);
+    feeds[1].viewers = 20;
+    edge.policy.end_gauging(edge.now, &feeds);
+    assert_eq!(edge.yielding(&feeds), "");
 }
 
 #[test]
@@ -84,18 +182,6 @@ fn viewers_do_not_yield_while_the_rate_grows() {
         assert_eq!(edge.run(1, rate, &feeds), "");
     }
     assert_eq!(edge.run(3, 180_000, &feeds), "b1");
-}
-
-#[test]
-fn rounds_grow_while_each_probe_delays_the_feed_that_plays() {
-    let mut edge = Edge::new();
-    edge.run(2, 150_000, &[("a9", Playing), ("b1", Suspended)]);
-    for seconds in [10, 20, 30, 30] {
-        assert_eq!(edge.run(1, 150_000, &[("a9", Late), ("b1", Suspended)]), "b1");
-        let calm = [("a9", Playing), ("b1", Suspended)];
-        assert_eq!(edge.run(seconds - 1, 150_000, &calm), "b1");
-        assert_eq!(edge.run(1, 150_000, &calm), "");
-    }
 }
 
 #[test]
