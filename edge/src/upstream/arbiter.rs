@@ -32,7 +32,7 @@ pub(super) type Running = Arc<tokio::sync::Mutex<()>>;
 #[derive(Debug, Default)]
 pub(super) struct Standing {
     report: Mutex<Option<Report>>,
-    /// The time before which it fetches nothing.
+    /// The time before which it begins no fetch or detour.
     held_until: Mutex<Option<Instant>>,
 }
 
@@ -49,13 +49,14 @@ impl Standing {
         self.report.lock().as_ref().map_or_default(|report| report.verdict)
     }
 
-    pub(super) fn should_yield(&self) -> bool {
-        self.verdict() == Verdict::Yields
+    /// Whether fetches and detours of the feed would take capacity that other rooms need.
+    pub(super) fn is_held_back(&self) -> bool {
+        self.verdict() == Verdict::Yields || *self.held_until.lock() > Some(Instant::now())
     }
 
-    /// Ends when the feed's fetches would take capacity that other rooms need.
-    pub(super) async fn stops_fetches(&self) {
-        while !self.should_yield() && *self.held_until.lock() <= Some(Instant::now()) {
+    /// Ends when they would.
+    pub(super) async fn held_back(&self) {
+        while !self.is_held_back() {
             sleep(TICK).await;
         }
     }
@@ -100,7 +101,7 @@ async fn run(inner: &Inner) {
             }
         }
         gauges.take_if(|_| !policy.is_gauging());
-        for slot in policy.held_back().filter_map(|id| inner.rooms.get(id)) {
+        for slot in policy.held_back(now, &feeds).filter_map(|id| inner.rooms.get(id)) {
             *slot.standing.held_until.lock() = Some(now + 2 * TICK);
         }
         for slot in slots {

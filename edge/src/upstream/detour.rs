@@ -162,8 +162,11 @@ impl Search {
                     Cause::Cut => None,
                 };
                 let before = meter.as_ref().map(Meter::rates);
-                let is_wanted =
-                    |session: &Session| !session.relay.iter().any(|node| self.avoids(node));
+                let is_wanted = |session: &Session| {
+                    let is_held_back =
+                        self.cause == Cause::Slow && self.slot.standing.is_held_back();
+                    !is_held_back && !session.relay.iter().any(|node| self.avoids(node))
+                };
                 // Boxed: every name without a stream has a search that only sleeps.
                 if let Some(session) = Box::pin(self.race()).await.filter(is_wanted) {
                     turn.into_iter().for_each(SemaphorePermit::forget);
@@ -184,7 +187,7 @@ impl Search {
         }
         let home = self.slot.home.lock().clone();
         match (self.cause, &home) {
-            (Cause::Slow, _) => !self.slot.standing.should_yield(),
+            (Cause::Slow, _) => !self.slot.standing.is_held_back(),
             (Cause::Cut, None) => self.inner.client.silence() > CONTROL_SILENCE,
             (Cause::Cut, Some((node, address))) => {
                 let dial = Box::pin(self.inner.links.get(node, *address));

@@ -41,7 +41,7 @@ impl Fetch for Fetcher {
         Box::pin(async move {
             let fetched = tokio::select! {
                 biased;
-                () = slot.standing.stops_fetches() => return false,
+                () = slot.standing.held_back() => return false,
                 fetched = timeout(FETCH_TIMEOUT, run(&slot, &feed, epoch, msn)) => fetched,
             };
             match fetched {

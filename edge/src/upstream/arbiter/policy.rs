@@ -30,14 +30,14 @@ const CAPACITY_LIFE: Duration = Duration::from_secs(3);
 /// rest, which is more for small rooms.
 const FITTING_PERCENT: u64 = 95;
 const SURE_PERCENT: u64 = 80;
-/// Percent of the spare capacity that feeds may take beyond that when they return. A large one leaves little for bursts.
-const SPARE_PERCENT: u64 = 66;
 /// Percent of the oldest rate above which the newest shows that congestion windows are still opening.
 const GROWN_PERCENT: u64 = 125;
 /// Time for which a feed must be short before playing feeds yield to it. Senders recover from an outage within it.
 const LASTING: Duration = Duration::from_secs(3);
-/// The same before feeds without viewers do. It leaves the short feed time to catch up before its deadline.
-const LASTING_UNWATCHED: Duration = Duration::from_millis(1500);
+/// The same before feeds with little to lose do: those without viewers, and those that are late themselves.
+const LASTING_BRIEFLY: Duration = Duration::from_millis(1500);
+/// Time within which feeds yield to a short one, if they do.
+const VERDICT_TIME: Duration = Duration::from_secs(8);
 /// Time for which it may play in between.
 const RELIEF: Duration = Duration::from_millis(1500);
 /// Time for which a feed that has returned yields at the first sign, and others stay favoured. A recorder fetches its
@@ -125,9 +125,25 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         self.round.as_ref().map_or_default(|round| round.verdict(key))
     }
 
-    /// The feeds that should fetch nothing for now. A recorder would take an equal share of the downlink.
-    pub(super) fn held_back(&self) -> impl Iterator<Item = &K> {
-        self.is_favoured_short().then(|| self.returned.keys()).into_iter().flatten()
+    /// The feeds that should begin no fetch or detour for now, which would take an equal share of the downlink: those on
+    /// probation while a favoured one is short, and suspended ones that may be about to yield.
+    pub(super) fn held_back<'a>(
+        &'a self,
+        now: Instant,
+        feeds: &'a [Feed<K>],
+    ) -> impl Iterator<Item = &'a K> {
+        let is_newly_short = |feed: &&Feed<K>| {
+            self.short.get(&feed.key).is_some_and(|(since, _)| now < *since + VERDICT_TIME)
+        };
+        let needy = first_of_each_link(ranked(feeds.iter().filter(is_newly_short)).into_iter());
+        let is_outranked = move |feed: &&Feed<K>| {
+            feed.state == State::Suspended && needy.iter().any(|needy| feed.may_yield_to(needy))
+        };
+        let returned = self.is_favoured_short().then(|| self.returned.keys());
+        returned
+            .into_iter()
+            .flatten()
+            .chain(feeds.iter().filter(is_outranked).map(|feed| &feed.key))
     }
 
     /// Whether gauges should run on the links of the feeds that yield.
@@ -139,11 +155,13 @@ impl<K: Clone + Eq + Hash> Policy<K> {
     /// Lets the feeds return that fit into what the gauges have shown.
     pub(super) fn end_gauging(&mut self, now: Instant, feeds: &[Feed<K>]) {
         let capacity = self.measured(feeds);
+        let most = percent(capacity, FITTING_PERCENT);
         let playing = feeds.iter().filter(|feed| feed.state != State::Suspended);
-        let used = playing.fold(0, |sum, feed| feed.rate.saturating_add(sum)).min(capacity);
-        let most = if self.is_cautious(now) { SURE_PERCENT } else { FITTING_PERCENT };
-        let budget = (used + percent(capacity - used, SPARE_PERCENT))
-            .clamp(percent(capacity, SURE_PERCENT), percent(capacity, most));
+        let used = playing.fold(0, |sum, feed| feed.rate.saturating_add(sum)).min(most);
+        // Bursts need a quarter of what plays, or of what returns if that is less.
+        let with_bursts = (most - used / 4).max(used + (most - used) / 5 * 4);
+        let sure = percent(capacity, SURE_PERCENT);
+        let budget = if self.is_cautious(now) { sure } else { with_bursts };
         let fitting = self.gauged(feeds, budget);
         let Some(round) = &mut self.round else { return };
         for feed in fitting {
@@ -172,7 +190,7 @@ impl<K: Clone + Eq + Hash> Policy<K> {
             newest.saturating_mul(100) > oldest.saturating_mul(GROWN_PERCENT)
         });
         let (fitting, unsure) = self.fit(now, ranked, capacity);
-        let [lasting, lasting_unwatched] = [LASTING, LASTING_UNWATCHED].map(|time| {
+        let [lasting, lasting_briefly] = [LASTING, LASTING_BRIEFLY].map(|time| {
             first_of_each_link(fitting.iter().copied().filter(|feed| {
                 let times = self.short.get(&feed.key).filter(|_| !is_growing);
                 times.is_some_and(|(since, last)| *last == now && now >= *since + time)
@@ -182,7 +200,8 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         for feed in unsure {
             // A probe has no viewers to lose, so it yields at the first sign.
             let is_probe = feed.state == State::Suspended || self.returned.contains_key(&feed.key);
-            let lasting = if feed.viewers == 0 { &lasting_unwatched } else { &lasting };
+            let loses_little = feed.viewers == 0 || feed.state == State::Late;
+            let lasting = if loses_little { &lasting_briefly } else { &lasting };
             let mut needy = lasting.iter().chain(late.iter().filter(|_| is_probe));
             if let Some(needy) = needy.find(|needy| feed.may_yield_to(needy)) {
                 self.have_yield(now, feed, needy, capacity);

@@ -80,9 +80,20 @@ fn feed_that_barely_fits_yields_to_one_that_is_short_most_of_the_time() {
 }
 
 #[test]
-fn feed_without_viewers_yields_sooner() {
-    let feeds = [("a9", Late), ("b1", Playing), ("c0", Playing)];
-    assert_eq!(Edge::new().run(2, 150_000, &feeds), "c0");
+fn feeds_that_are_late_or_have_no_viewers_yield_sooner() {
+    let feeds = [("a9", Late), ("b2", Late), ("b1", Playing), ("c0", Playing)];
+    assert_eq!(Edge::new().run(2, 150_000, &feeds), "b2 c0");
+}
+
+#[test]
+fn suspended_feed_takes_no_detour_while_it_may_be_about_to_yield() {
+    let (mut edge, feeds) =
+        (Edge::new(), [("a9", Suspended), ("a5", Suspended), ("b1", Suspended)]);
+    for (seconds, expected) in [(1, &["b1"][..]), (8, &[])] {
+        assert_eq!(edge.run(seconds, RATE / 2, &feeds), "");
+        let held = Vec::from_iter(edge.policy.held_back(edge.now, &reports(&feeds)).copied());
+        assert_eq!(held, expected);
+    }
 }
 
 #[test]
@@ -105,14 +116,24 @@ fn large_feed_returns_only_with_room_for_bursts() {
 }
 
 #[test]
+fn large_feed_needs_little_room_beside_a_small_one() {
+    let mut edge = Edge::new();
+    edge.run(2, 150_000, &[("a9", Late), ("b1", Suspended)]);
+    let mut feeds = reports(&[("a9", Playing), ("b1", Suspended)]);
+    (feeds[0].rate, feeds[1].rate) = (20_000, 110_000);
+    edge.policy.end_gauging(edge.now, &feeds);
+    assert_eq!(edge.yielding(&feeds), "");
+}
+
+#[test]
 fn feed_that_fails_its_probation_needs_more_capacity_for_a_while() {
     let mut edge = Edge::new();
     let feeds = |top, last| [("a9", top), ("a8", Playing), ("a7", Playing), ("b1", last)];
     edge.run(2, 350_000, &feeds(Late, Suspended));
-    assert_eq!(edge.gauge(460_000, &feeds(Playing, Suspended)), "");
+    assert_eq!(edge.gauge(470_000, &feeds(Playing, Suspended)), "");
     assert_eq!(edge.run(1, 420_000, &feeds(Late, Playing)), "b1");
     let calm = feeds(Playing, Suspended);
-    assert_eq!([(); 4].map(|()| edge.gauge(460_000, &calm)), ["b1", "b1", "b1", ""]);
+    assert_eq!([(); 4].map(|()| edge.gauge(470_000, &calm)), ["b1", "b1", "b1", ""]);
 }
 
 #[test]
@@ -122,7 +143,7 @@ fn feed_that_has_returned_fetches_nothing_while_the_favoured_one_is_late() {
     assert_eq!(edge.gauge(400_000, &[("a9", Playing), ("b0", Suspended)]), "");
     for (seconds, top, held) in [(1, Playing, 0), (1, Late, 1), (2, Playing, 0), (30, Late, 0)] {
         edge.run(seconds, RATE, &[("a9", top)]);
-        assert_eq!(edge.policy.held_back().count(), held, "{seconds} s of {top:?}");
+        assert_eq!(edge.policy.held_back(edge.now, &[]).count(), held, "{seconds} s of {top:?}");
     }
     assert_eq!(edge.policy.verdict(&"a9"), Verdict::Competes);
 }
