@@ -126,7 +126,8 @@ impl<K: Clone + Eq + Hash> Policy<K> {
     }
 
     /// The feeds that should begin no fetch or detour for now, which would take an equal share of the downlink: those on
-    /// probation while a favoured one is short, and suspended ones that may be about to yield.
+    /// probation while a favoured one is short, and suspended ones that may be about to yield, or that a more-watched
+    /// one is catching up beside.
     pub(super) fn held_back<'a>(
         &'a self,
         now: Instant,
@@ -137,7 +138,10 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         };
         let needy = first_of_each_link(ranked(feeds.iter().filter(is_newly_short)).into_iter());
         let is_outranked = move |feed: &&Feed<K>| {
-            feed.state == State::Suspended && needy.iter().any(|needy| feed.may_yield_to(needy))
+            let catches_up =
+                |needy: &Feed<K>| needy.state != State::Suspended && feed.rank() < needy.rank();
+            feed.state == State::Suspended
+                && needy.iter().any(|needy| feed.may_yield_to(needy) || catches_up(needy))
         };
         let returned = self.is_favoured_short().then(|| self.returned.keys());
         returned

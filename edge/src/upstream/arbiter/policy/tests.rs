@@ -86,6 +86,16 @@ fn feeds_that_are_late_or_have_no_viewers_yield_sooner() {
 }
 
 #[test]
+fn suspended_feed_takes_no_detour_while_a_more_watched_one_of_its_link_catches_up() {
+    let mut edge = Edge::new();
+    for (seconds, top, held) in [(1, Late, 1), (1, Playing, 1), (1, Playing, 0)] {
+        let feeds = [("a9", top), ("a1", Suspended)];
+        edge.run(seconds, RATE, &feeds);
+        assert_eq!(edge.policy.held_back(edge.now, &reports(&feeds)).count(), held, "{top:?}");
+    }
+}
+
+#[test]
 fn suspended_feed_takes_no_detour_while_it_may_be_about_to_yield() {
     let (mut edge, feeds) =
         (Edge::new(), [("a9", Suspended), ("a5", Suspended), ("b1", Suspended)]);
