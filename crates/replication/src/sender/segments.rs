@@ -18,8 +18,10 @@ use crate::playback::Playback;
 use crate::{Error, Source, first_frame, segment};
 
 /// Most segments that a returning subscriber may lack and still be sent as live media, so that its viewers miss no
-/// frame. One that lacks more continues at the newest segment.
+/// frame. One that lacks more gets the newest segment first, and its viewers wait for the others or skip them.
 const MAX_LIVE_SEGMENTS: usize = 3;
+/// The same for short segments, as the time from the start of the first to that of the last.
+const MAX_LIVE_SPAN_MS: u64 = 6_000;
 
 pub(super) struct Segments {
     source: Arc<dyn Source>,
@@ -53,7 +55,8 @@ impl Segments {
     pub(super) fn send_missing(&mut self, listed: &[SegmentOpen], resume: Option<&Resume>) {
         let missing = |open: &SegmentOpen| Some((*open, first_frame(resume, open)?));
         let mut missing: Vec<_> = listed.iter().filter_map(missing).collect();
-        let is_near = resume.is_some() && missing.len() <= MAX_LIVE_SEGMENTS;
+        let starts_ms = Vec::from_iter(missing.iter().map(|(open, _)| open.pdt_ms));
+        let is_near = resume.is_some() && is_near(&starts_ms);
         let live = missing.split_off(if is_near { 0 } else { missing.len().saturating_sub(1) });
         self.playback = Playback::joining();
         for (open, frame) in live {
@@ -130,5 +133,25 @@ impl Segments {
             }
         };
         self.tasks.spawn(logged.in_current_span())
+    }
+}
+
+/// Whether segments with these start times are few enough to be sent in order, as live media.
+fn is_near(starts_ms: &[u64]) -> bool {
+    starts_ms.len() <= MAX_LIVE_SEGMENTS
+        || starts_ms[0].abs_diff(starts_ms[starts_ms.len() - 1]) <= MAX_LIVE_SPAN_MS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outage_of_a_few_seconds_is_made_up_in_order_whatever_the_segment_length() {
+        for (length_ms, most) in [(1_000, 7), (2_000, 4), (8_000, 3)] {
+            let starts_ms = Vec::from_iter((0..20).map(|number| number * length_ms));
+            let near = (0..20).take_while(|count| is_near(&starts_ms[..*count])).last();
+            assert_eq!(near, Some(most), "{length_ms} ms");
+        }
     }
 }
