@@ -99,7 +99,8 @@ impl Flow {
     #[must_use]
     pub fn shortage(&self) -> Option<Shortage> {
         let state = self.0.egress.state();
-        state.scheduler.shortage(now(), self.0.id, state.path.congested_at)
+        let Path { congested_at, overloaded_at, .. } = state.path;
+        state.scheduler.shortage(now(), self.0.id, congested_at, overloaded_at)
     }
 
     /// Its state. While it is suspended, its writes fail with [`Error::Suspended`].
@@ -133,6 +134,7 @@ pub(crate) struct Path {
     bulk_window: u64,
     capacity: u64,
     congested_at: Option<Instant>,
+    overloaded_at: Option<Instant>,
 }
 
 /// A snapshot for statistics.
@@ -208,6 +210,7 @@ impl Egress {
                 bulk_window: window / 2,
                 capacity: 0,
                 congested_at: None,
+                overloaded_at: None,
             },
             unsent: 0,
             in_flight: 0,

@@ -194,7 +194,8 @@ pub enum Verdict {
     Competes,
     /// It is to be suspended without probing.
     Yields,
-    /// Others yield to it. Its link is to take their capacity, and to keep sending [`FromHome::Shortage`].
+    /// The downlink has room for it, if need be because others yield. Its link is to take that capacity, and to keep
+    /// sending [`FromHome::Shortage`].
     Favoured,
 }
 

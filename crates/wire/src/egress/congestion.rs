@@ -139,6 +139,7 @@ pub(super) struct Congestion {
     /// The queue at the last overflow, until a reduction has shortened it.
     overflow_queue: Option<Duration>,
     congested_at: Option<Instant>,
+    overloaded_at: Option<Instant>,
     acked_at: Instant,
     lost_at: Option<Instant>,
     /// Set from the end of an outage until the packets that it has cost are declared lost.
@@ -205,6 +206,7 @@ impl Congestion {
             heavy_rounds: 0,
             overflow_queue: None,
             congested_at: None,
+            overloaded_at: None,
             acked_at: now,
             lost_at: None,
             outage_end: None,
@@ -250,6 +252,11 @@ impl Congestion {
     /// End of the last round in which the path was full.
     pub(super) fn congested_at(&self) -> Option<Instant> {
         self.congested_at
+    }
+
+    /// End of the last round in which it was sent far more than it carries, as after a fall of its capacity.
+    pub(super) fn overloaded_at(&self) -> Option<Instant> {
+        self.overloaded_at
     }
 
     /// Whether the path has lost packets of late although it was not full.
@@ -304,7 +311,7 @@ impl Congestion {
         }
     }
 
-    /// Sets the rate that the receiver has made room for, by stopping its other flows on the bottleneck.
+    /// Sets the rate that the receiver has found or made room for on its downlink.
     pub(super) fn set_granted_rate(&mut self, bytes_per_second: u64) {
         self.granted_rate = bytes_per_second;
     }
@@ -341,6 +348,9 @@ impl Congestion {
             self.queued_rounds >= needed || self.queue > CERTAIN_QUEUE || round.is_marked;
         if is_queued || self.queue + round.spread() > BURST_QUEUE {
             self.congested_at = Some(now);
+            if self.is_overloaded() {
+                self.overloaded_at = Some(now);
+            }
         }
         match self.phase {
             Phase::Normal => self.adapt(now, round, is_queued),
@@ -482,7 +492,7 @@ impl Congestion {
     /// freed share unused for seconds, and give it up again for random loss behind a short queue.
     fn granted_window(&self) -> u64 {
         let is_draining = matches!(self.phase, Phase::Draining { .. });
-        if is_draining || self.heavy_rounds > 0 || self.queue > ALLOWED_QUEUE {
+        if is_draining || self.is_overloaded() {
             return 0;
         }
         let rate = (GRANTED_GAIN * self.granted_rate as f64).min(GRANTED_STEP * self.capacity);
@@ -493,6 +503,10 @@ impl Congestion {
     fn ceiling(&self) -> u64 {
         let rate = (FAST_BURST_GAIN * self.best_rate(RATE_ROUNDS)).max(FAST_BURST);
         product(rate, (self.min_rtt + self.queue).max(MIN_ROUND)).min(MAX_WINDOW)
+    }
+
+    fn is_overloaded(&self) -> bool {
+        self.heavy_rounds > 0 || self.queue > ALLOWED_QUEUE
     }
 
     fn is_cautious(&self, now: Instant) -> bool {

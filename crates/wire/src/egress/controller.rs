@@ -79,6 +79,7 @@ impl Controller for PathController {
             bulk_window: congestion.bulk_window(),
             capacity: congestion.capacity(),
             congested_at: congestion.congested_at(),
+            overloaded_at: congestion.overloaded_at(),
         };
         self.egress.on_ack(path, in_flight, app_limited);
     }

@@ -111,7 +111,7 @@ pub(super) struct Scheduler<T> {
     short_at: Option<Instant>,
     /// The flows that those of the receiver's other links yield to.
     favoured: BTreeSet<FlowId>,
-    /// The rates of those and of the other live flows, at the last tick.
+    /// The rates of those and of the live flows that are watched as much, at the last tick.
     needed_rate: u64,
 }
 
@@ -212,17 +212,21 @@ impl<T> Scheduler<T> {
         if self.favoured.is_empty() { 0 } else { self.needed_rate }
     }
 
-    /// The situation of a subscription, if the link lacks capacity for any flow, or has it only at the cost of another.
+    /// The situation of a subscription, if the link is overloaded, lacks capacity for any flow, or has it only at the
+    /// cost of another link.
     pub(super) fn shortage(
         &self,
         now: Instant,
         flow: FlowId,
         congested_at: Option<Instant>,
+        overloaded_at: Option<Instant>,
     ) -> Option<Shortage> {
         let is_within = |at: Option<Instant>, time| at.is_some_and(|at| now < at + time);
         let is_congested = is_within(congested_at, CONGESTION_MEMORY);
         let memory = if is_congested { CONGESTED_SHORTAGE_MEMORY } else { SHORTAGE_MEMORY };
-        let is_short = !self.favoured.is_empty() || is_within(self.short_at, memory);
+        let is_short = !self.favoured.is_empty()
+            || is_within(self.short_at, memory)
+            || is_within(overloaded_at, CONGESTION_MEMORY);
         // A queue is weak evidence of a shared bottleneck, but a recorder can fetch later what it has missed.
         let is_dispensable = |flow: &Flow| is_congested && flow.viewers == Some(0);
         let flow = self.flows.get(&flow).filter(|flow| is_short || is_dispensable(flow))?;
@@ -313,8 +317,10 @@ impl<T> Scheduler<T> {
         {
             self.short_at = Some(now);
         }
+        let least = self.favoured.iter().filter_map(|id| self.flows.get(id)?.viewers).min();
         let is_needed = |(id, flow): &(&FlowId, &Flow)| {
-            flow.state == FlowState::Live || self.favoured.contains(id)
+            let goes_first = flow.viewers.is_none_or(|viewers| Some(viewers) >= least);
+            (flow.state == FlowState::Live && goes_first) || self.favoured.contains(id)
         };
         self.needed_rate = self.flows.iter().filter(is_needed).map(|(_, flow)| flow.rate).sum();
         // Ranks have changed, media has become due, and suspended flows lose their places.

@@ -4,9 +4,10 @@
 //! each feed, and when to gauge the spare capacity.
 //!
 //! The rate of these links together is filled with feeds in the order of their viewers. If one that fits is short of
-//! capacity, those of other links that do not surely fit yield. From time to time gauges fill the spare capacity, and
-//! the feeds that then fit return. Only the result shows whether the links share a bottleneck: a link whose feed stays
-//! suspended is narrow itself, and is not helped again for a while.
+//! capacity, those of other links that do not surely fit yield, and it is favoured. So is the most-watched feed of all,
+//! even if none yields. From time to time gauges fill the spare capacity, and the feeds that then fit return. Only the
+//! result shows whether the links share a bottleneck: a link whose feed stays suspended is narrow itself, and is not
+//! helped again for a while.
 
 mod round;
 #[cfg(test)]
@@ -24,7 +25,7 @@ use wire::replica::Verdict;
 use round::Round;
 
 /// Time over which a rate is measured, and for which the highest one counts as the capacity.
-const RATE_SPAN: Duration = Duration::from_secs(1);
+const RATE_SPAN: Duration = Duration::from_millis(500);
 const CAPACITY_LIFE: Duration = Duration::from_secs(3);
 /// Percent of the capacity that media may fill, and that it surely can. Headers, manifests and retransmissions take the
 /// rest, which is more for small rooms.
@@ -32,10 +33,8 @@ const FITTING_PERCENT: u64 = 95;
 const SURE_PERCENT: u64 = 80;
 /// Percent of the oldest rate above which the newest shows that congestion windows are still opening.
 const GROWN_PERCENT: u64 = 125;
-/// Time for which a feed must be short before playing feeds yield to it. Senders recover from an outage within it.
+/// Time for which a feed must be short before playing feeds that barely fit yield to it.
 const LASTING: Duration = Duration::from_secs(3);
-/// The same before feeds with little to lose do: those without viewers, and those that are late themselves.
-const LASTING_BRIEFLY: Duration = Duration::from_millis(1500);
 /// Time within which feeds yield to a short one, if they do.
 const VERDICT_TIME: Duration = Duration::from_secs(8);
 /// Time for which it may play in between.
@@ -190,11 +189,23 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         let rates = self.rates(feeds);
         let measured = rates.iter().copied().max().unwrap_or(0);
         let capacity = self.round.as_ref().map_or(measured, |round| round.capacity(measured));
-        let is_growing = rates.last().zip(rates.first()).is_none_or(|(newest, oldest)| {
-            newest.saturating_mul(100) > oldest.saturating_mul(GROWN_PERCENT)
-        });
+        let is_growing = match rates[..] {
+            [oldest, .., newest] => newest > percent(oldest, GROWN_PERCENT),
+            _ => true,
+        };
+        // Among equally watched feeds, the sender may put another one first.
+        let leader = ranked
+            .first()
+            .copied()
+            .filter(|first| ranked.get(1).is_none_or(|second| second.rank() < first.rank()));
         let (fitting, unsure) = self.fit(now, ranked, capacity);
-        let [lasting, lasting_briefly] = [LASTING, LASTING_BRIEFLY].map(|time| {
+        let fits: HashSet<_> = fitting.iter().map(|feed| &feed.key).collect();
+        if let Some(leader) =
+            leader.filter(|it| it.state != State::Playing && fits.contains(&it.key))
+        {
+            self.round.get_or_insert_with(|| Round::new(now, capacity)).favour(now, leader);
+        }
+        let [lasting, short] = [LASTING, Duration::ZERO].map(|time| {
             first_of_each_link(fitting.iter().copied().filter(|feed| {
                 let times = self.short.get(&feed.key).filter(|_| !is_growing);
                 times.is_some_and(|(since, last)| *last == now && now >= *since + time)
@@ -204,9 +215,8 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         for feed in unsure {
             // A probe has no viewers to lose, so it yields at the first sign.
             let is_probe = feed.state == State::Suspended || self.returned.contains_key(&feed.key);
-            let loses_little = feed.viewers == 0 || feed.state == State::Late;
-            let lasting = if loses_little { &lasting_briefly } else { &lasting };
-            let mut needy = lasting.iter().chain(late.iter().filter(|_| is_probe));
+            let waited_for = if fits.contains(&feed.key) { &lasting } else { &short };
+            let mut needy = waited_for.iter().chain(late.iter().filter(|_| is_probe));
             if let Some(needy) = needy.find(|needy| feed.may_yield_to(needy)) {
                 self.have_yield(now, feed, needy, capacity);
             }
@@ -225,26 +235,27 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         self.verdict(&feed.key) == Verdict::Yields
     }
 
-    /// The feeds that yield, although they fit into `budget` behind the more-watched ones that play.
+    /// The feeds that yield, although they fit into `budget` behind the more-watched ones that play or are favoured.
     fn gauged<'a>(&self, feeds: &'a [Feed<K>], budget: u64) -> Vec<&'a Feed<K>> {
         let (mut used, mut fitting) = (0_u64, Vec::new());
         for feed in ranked(feeds.iter()) {
             let total = used.saturating_add(feed.rate);
-            if self.yields(feed) && total <= budget {
-                fitting.push(feed);
-                used = total;
-            } else if !self.yields(feed) && feed.state != State::Suspended {
-                used = total;
+            match self.verdict(&feed.key) {
+                Verdict::Yields if total > budget => continue,
+                Verdict::Yields => fitting.push(feed),
+                Verdict::Competes if feed.state == State::Suspended => continue,
+                Verdict::Competes | Verdict::Favoured => {}
             }
+            used = total;
         }
         fitting
     }
 
-    /// Ends gauges once all feeds surely fit. Ends the round when all have passed their probation, when those that they
-    /// yield to have ended, or when it has not helped.
+    /// Ends gauges once all feeds surely fit. Ends the round when all have passed their probation and no favoured feed
+    /// is short, when the favoured ones have ended, or when it has not helped.
     fn review_round(&mut self, now: Instant, feeds: &[Feed<K>]) {
         let yielding = feeds.iter().filter(|feed| self.yields(feed)).count();
-        if self.is_gauging()
+        if yielding > 0
             && self.gauged(feeds, percent(self.measured(feeds), SURE_PERCENT)).len() == yielding
         {
             self.end_gauging(now, feeds);
@@ -257,7 +268,10 @@ impl<K: Clone + Eq + Hash> Policy<K> {
         }
         let unhelped = first_of_each_link(feeds.iter().filter(|feed| round.is_unhelped(now, feed)));
         let is_needed = feeds.iter().any(|feed| self.verdict(&feed.key) == Verdict::Favoured);
-        if (yielding == 0 && self.returned.is_empty()) || !is_needed || !unhelped.is_empty() {
+        if (yielding == 0 && self.returned.is_empty() && !is_favoured_short)
+            || !is_needed
+            || !unhelped.is_empty()
+        {
             self.round = None;
         }
         for feed in unhelped {

@@ -80,6 +80,16 @@ fn granted_rate_is_taken_at_once_but_not_forced_on_a_narrower_path() {
 }
 
 #[test]
+fn fall_of_the_capacity_is_an_overload_and_random_loss_is_not() {
+    let mut path = Path { loss: 0.02, capacity: 1e9, ..Path::new(150) };
+    path.run(5);
+    assert_eq!(path.congestion.overloaded_at(), None);
+    path.capacity = 5e6;
+    path.run(1);
+    assert!(path.congestion.overloaded_at().is_some());
+}
+
+#[test]
 fn only_overflows_shrink_a_small_window() {
     for (loss, expected) in [(0.0, SMALL_WINDOW), (0.3, MIN_WINDOW)] {
         let mut path = Path { loss, capacity: 5e4, ..Path::new(10) };

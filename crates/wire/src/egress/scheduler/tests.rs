@@ -163,9 +163,9 @@ fn flow_that_yields_is_suspended_and_does_not_probe() {
 fn favoured_flow_is_granted_its_rate_and_time_to_catch_up() {
     let start = Instant::now();
     let mut scheduler = waiting(start, &[(Some(5), 100)]);
-    assert_eq!(scheduler.shortage(start, 1, None), None);
+    assert_eq!(scheduler.shortage(start, 1, None, None), None);
     scheduler.set_verdict(start, 1, Verdict::Favoured);
-    assert!(scheduler.shortage(start, 1, None).is_some(), "the receiver keeps ranking it");
+    assert!(scheduler.shortage(start, 1, None, None).is_some(), "the receiver keeps ranking it");
     let limit = start + FAVOURED_DEADLINE;
     assert_eq!(scheduler.tick(limit, 1000, Some(limit)), []);
     assert_eq!(scheduler.granted_rate(), 100);
@@ -178,8 +178,28 @@ fn favoured_flow_is_granted_its_rate_and_time_to_catch_up() {
 fn flow_without_viewers_is_reported_on_a_congested_link_although_all_keep_up() {
     let now = Instant::now();
     let scheduler = waiting(now, &[(Some(1), 100), (Some(0), 100)]);
-    assert_eq!([1, 2].map(|id| scheduler.shortage(now, id, Some(now)).is_some()), [false, true]);
-    assert_eq!(scheduler.shortage(now, 2, None), None);
+    assert_eq!(
+        [1, 2].map(|id| scheduler.shortage(now, id, Some(now), None).is_some()),
+        [false, true]
+    );
+    assert_eq!(scheduler.shortage(now, 2, None, None), None);
+}
+
+#[test]
+fn overloaded_link_is_reported_before_a_flow_is_late() {
+    let now = Instant::now();
+    let scheduler = waiting(now, &[(Some(1), 100)]);
+    let is_reported = |at| scheduler.shortage(at, 1, Some(at), Some(now)).is_some();
+    assert_eq!([now, now + CONGESTION_MEMORY].map(is_reported), [true, false]);
+}
+
+#[test]
+fn less_watched_flows_add_nothing_to_the_granted_rate() {
+    let now = Instant::now();
+    let mut scheduler = waiting(now, &[(Some(9), 1), (Some(5), 20), (Some(1), 300)]);
+    scheduler.set_verdict(now, 2, Verdict::Favoured);
+    scheduler.tick(now, 1000, None);
+    assert_eq!(scheduler.granted_rate(), 21);
 }
 
 #[test]
@@ -188,13 +208,13 @@ fn shortage_is_reported_for_all_flows_while_one_is_late_on_a_congested_link() {
     let (mut scheduler, now) = (waiting(start, &[(Some(5), 100)]), start + KEEPS_UP + ms(1));
     let other = scheduler.add(start, Some(9));
     scheduler.tick(now, 1000, None);
-    assert_eq!(scheduler.shortage(now, 1, None), None, "retransmissions delay a flow too");
+    assert_eq!(scheduler.shortage(now, 1, None, None), None, "retransmissions delay a flow too");
     scheduler.tick(now, 1000, Some(now));
     let late = Shortage { viewers: 5, bytes_per_second: 100, is_late: true, is_suspended: false };
-    assert_eq!(scheduler.shortage(now, 1, None), Some(late));
-    assert!(scheduler.shortage(now, other, None).is_some_and(|it| !it.is_late));
+    assert_eq!(scheduler.shortage(now, 1, None, None), Some(late));
+    assert!(scheduler.shortage(now, other, None, None).is_some_and(|it| !it.is_late));
     let later = now + SHORTAGE_MEMORY;
-    assert_eq!(scheduler.shortage(later, 1, None), None);
+    assert_eq!(scheduler.shortage(later, 1, None, None), None);
     let keeps_up = Shortage { is_late: false, ..late };
-    assert_eq!(scheduler.shortage(later, 1, Some(later)), Some(keeps_up), "still congested");
+    assert_eq!(scheduler.shortage(later, 1, Some(later), None), Some(keeps_up), "still congested");
 }

@@ -17,11 +17,11 @@ const MAX_POSTPONEMENT: Duration = Duration::from_secs(40);
 /// Time in which a suspended feed resumes if yielding helps it.
 const RESUME_TIME: Duration = Duration::from_secs(10);
 
-/// Lasts while feeds yield or are on probation.
+/// Lasts while feeds yield or are on probation, or a favoured one is short.
 #[derive(Debug)]
 pub(super) struct Round<K> {
     yielding: HashSet<K>,
-    /// The feeds that they yield to, and when each became so or last played.
+    /// The feeds that the capacity is for, and when each became so or last played.
     favoured: HashMap<K, Instant>,
     /// The end of the last gauges, the wait after them, and the start of the next.
     gauged_at: Instant,
@@ -54,13 +54,17 @@ impl<K: Clone + Eq + Hash> Round<K> {
         }
     }
 
+    pub(super) fn favour(&mut self, now: Instant, feed: &Feed<K>) {
+        self.favoured.entry(feed.key.clone()).or_insert(now);
+    }
+
     pub(super) fn have_yield(&mut self, now: Instant, feed: &Feed<K>, needy: &Feed<K>) {
         if self.yielding.is_empty() {
             (self.gauged_at, self.gauge_at) = (now, now + self.wait);
         }
         self.yielding.insert(feed.key.clone());
         self.favoured.remove(&feed.key);
-        self.favoured.entry(needy.key.clone()).or_insert(now);
+        self.favour(now, needy);
         if feed.state != State::Suspended {
             self.freed = self.freed.saturating_add(feed.rate);
         }

@@ -60,7 +60,7 @@ fn reports(feeds: &[(&'static str, State)]) -> Vec<Feed<&'static str>> {
 fn feeds_that_do_not_fit_yield_to_a_short_one_of_another_link() {
     for (case, feeds, at_once, later) in [
         ("probe", &[("a9", Late), ("b1", Playing), ("b0", Suspended)][..], "b0", "b0"),
-        ("viewers", &[("a9", Suspended), ("b5", Playing), ("c1", Playing)], "", "c1"),
+        ("viewers", &[("a9", Suspended), ("b5", Playing), ("c1", Playing)], "c1", "c1"),
         ("one link", &[("a9", Late), ("a5", Playing), ("a1", Suspended)], "", ""),
         ("the right ones play", &[("a9", Playing), ("b5", Playing), ("c1", Suspended)], "", ""),
         ("equal viewers", &[("a5", Suspended), ("b5", Playing), ("c5", Playing)], "", ""),
@@ -80,9 +80,30 @@ fn feed_that_barely_fits_yields_to_one_that_is_short_most_of_the_time() {
 }
 
 #[test]
-fn feeds_that_are_late_or_have_no_viewers_yield_sooner() {
-    let feeds = [("a9", Late), ("b2", Late), ("b1", Playing), ("c0", Playing)];
-    assert_eq!(Edge::new().run(2, 150_000, &feeds), "b2 c0");
+fn feed_that_does_not_fit_yields_within_a_second() {
+    assert_eq!(Edge::new().run(1, 150_000, &[("a9", Late), ("b1", Playing)]), "b1");
+}
+
+#[test]
+fn feed_returns_without_gauges_if_the_catching_up_shows_room_for_it() {
+    let mut edge = Edge::new();
+    assert_eq!(edge.run(1, 150_000, &[("a9", Late), ("b1", Late)]), "b1");
+    assert_eq!(edge.run(1, 300_000, &[("a9", Late), ("b1", Suspended)]), "");
+}
+
+#[test]
+fn most_watched_feed_is_favoured_while_it_is_short_and_fits() {
+    for (rate, second, expected) in [
+        (150_000, "a1", Verdict::Favoured),
+        (90_000, "a1", Verdict::Competes),
+        (150_000, "a09", Verdict::Competes),
+    ] {
+        let mut edge = Edge::new();
+        edge.run(1, rate, &[("a9", Late), (second, Playing)]);
+        assert_eq!(edge.policy.verdict(&"a9"), expected, "{rate} {second}");
+        edge.run(2, rate, &[("a9", Playing), (second, Playing)]);
+        assert_eq!(edge.policy.verdict(&"a9"), Verdict::Competes);
+    }
 }
 
 #[test]
@@ -155,7 +176,6 @@ fn feed_that_has_returned_fetches_nothing_while_the_favoured_one_is_late() {
         edge.run(seconds, RATE, &[("a9", top)]);
         assert_eq!(edge.policy.held_back(edge.now, &[]).count(), held, "{seconds} s of {top:?}");
     }
-    assert_eq!(edge.policy.verdict(&"a9"), Verdict::Competes);
 }
 
 #[test]
@@ -163,7 +183,7 @@ fn feed_that_catches_up_postpones_gauges_and_is_not_given_up_for_a_short_suspens
     let (mut edge, late) = (Edge::new(), [("a9", Late), ("b1", Suspended)]);
     edge.run(14, 150_000, &late);
     assert_eq!(edge.run(2, 150_000, &[("a9", Suspended), ("b1", Suspended)]), "b1");
-    assert_eq!(edge.wait_for_gauges(&late), 26);
+    assert_eq!(edge.wait_for_gauges(&late), 25);
 }
 
 #[test]
@@ -220,7 +240,7 @@ fn link_that_is_narrow_itself_costs_others_one_short_round_ever_less_often() {
     let mut edge = Edge::new();
     let playing = [("a9", Suspended), ("b2", Playing), ("b1", Playing)];
     let yielding = [("a9", Suspended), ("b2", Playing), ("b1", Suspended)];
-    assert_eq!(edge.run(4, 250_000, &playing), "b1");
+    assert_eq!(edge.run(1, 250_000, &playing), "b1");
     for pause_s in [60, 120, 240] {
         assert_eq!(edge.run(9, 150_000, &yielding), "b1");
         assert_eq!(edge.run(1, 150_000, &yielding), "");
