@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use media::manifest::Status;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -17,13 +18,17 @@ use tracing::info;
 use wire::replica::{BEAT_INTERVAL_MS, Shortage, Verdict};
 use wire::{Peer, gauge};
 
-use super::{Inner, Slot};
+use super::{Inner, Phase, Slot};
 use policy::{Feed, Policy, State};
 
 /// Interval of the decisions, and of the reports.
 const TICK: Duration = Duration::from_millis(BEAT_INTERVAL_MS);
 /// Time for which a report counts. Those of a full link are retransmitted at times.
 const REPORT_LIFE: Duration = Duration::from_millis(1500);
+/// Time for which a feed stays held back after it has yielded. It is still suspended, and would take a detour at once.
+const RETURN_TIME: Duration = Duration::from_secs(4);
+/// Time without an encoder after which a room's viewers no longer count. They see one keyframe over and over.
+const RECONNECT_TIME: Duration = Duration::from_secs(10);
 
 /// Held while the task runs.
 pub(super) type Running = Arc<tokio::sync::Mutex<()>>;
@@ -40,6 +45,8 @@ pub(super) struct Standing {
 struct Report {
     link: Weak<Peer>,
     at: Instant,
+    /// The last report at which the room had an encoder.
+    live_at: Instant,
     shortage: Shortage,
     verdict: Verdict,
 }
@@ -51,7 +58,7 @@ impl Standing {
 
     /// Whether fetches and detours of the feed would take capacity that other rooms need.
     pub(super) fn is_held_back(&self) -> bool {
-        self.verdict() == Verdict::Yields || *self.held_until.lock() > Some(Instant::now())
+        *self.held_until.lock() > Some(Instant::now())
     }
 
     /// Ends when they would.
@@ -59,6 +66,11 @@ impl Standing {
         while !self.is_held_back() {
             sleep(TICK).await;
         }
+    }
+
+    fn hold_back(&self, until: Instant) {
+        let mut held_until = self.held_until.lock();
+        *held_until = (*held_until).max(Some(until));
     }
 }
 
@@ -68,9 +80,12 @@ pub(super) fn report(inner: &Arc<Inner>, slot: &Slot, link: &Arc<Peer>, shortage
     if inner.compat.get().is_none_or(|compat| compat.get() < base::Release::V0_3) {
         return;
     }
+    let at = Instant::now();
+    let is_live = matches!(&*slot.phase.borrow(), Phase::Serving(feed) if feed.manifest().status() == Status::Live);
     let mut last = slot.standing.report.lock();
     let verdict = last.as_ref().map_or_default(|last| last.verdict);
-    *last = Some(Report { link: Arc::downgrade(link), at: Instant::now(), shortage, verdict });
+    let live_at = last.as_ref().filter(|_| !is_live).map_or(at, |last| last.live_at);
+    *last = Some(Report { link: Arc::downgrade(link), at, live_at, shortage, verdict });
     drop(last);
     let Ok(running) = Arc::clone(&inner.arbiter).try_lock_owned() else { return };
     let edge = Arc::clone(inner);
@@ -102,10 +117,13 @@ async fn run(inner: &Inner) {
         }
         gauges.take_if(|_| !policy.is_gauging());
         for slot in policy.held_back(now, &feeds).filter_map(|id| inner.rooms.get(id)) {
-            *slot.standing.held_until.lock() = Some(now + 2 * TICK);
+            slot.standing.hold_back(now + 2 * TICK);
         }
         for slot in slots {
             let verdict = policy.verdict(&slot.id);
+            if verdict == Verdict::Yields {
+                slot.standing.hold_back(now + RETURN_TIME);
+            }
             let mut report = slot.standing.report.lock();
             let Some(report) = report.as_mut() else { continue };
             if std::mem::replace(&mut report.verdict, verdict) != verdict
@@ -133,8 +151,9 @@ fn start_gauges(slots: &[Arc<Slot>]) -> JoinSet<Result<(), wire::Error>> {
 fn feed(slot: &Slot, now: Instant) -> Option<Feed<wire::FeedId>> {
     let mut report = slot.standing.report.lock();
     report.take_if(|report| now > report.at + REPORT_LIFE);
-    let Report { link, shortage, .. } = report.as_ref()?;
+    let Report { link, live_at, shortage, .. } = report.as_ref()?;
     let Shortage { viewers, bytes_per_second: rate, is_late, is_suspended } = *shortage;
+    let viewers = if now < *live_at + RECONNECT_TIME { viewers } else { 0 };
     let state = match is_late {
         _ if is_suspended => State::Suspended,
         true => State::Late,
