@@ -16,6 +16,7 @@ mod link;
 mod recorder;
 mod regional_relay;
 mod registrar;
+mod served;
 mod session;
 mod sink;
 mod viewers;
@@ -34,6 +35,7 @@ use media::feed::{Feed, Limits};
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::audience::Count;
@@ -85,6 +87,7 @@ struct Inner {
     tracer: Tracer,
     rooms: DashMap<FeedId, Arc<Slot>>,
     unknown: AtomicUsize,
+    served: Mutex<served::ServedEpochs>,
     sinks: Arc<sink::Sinks>,
     next_subscription: AtomicU64,
     /// Bytes of media passed on to other edges.
@@ -185,6 +188,7 @@ impl Upstreams {
                 tracer,
                 rooms: DashMap::new(),
                 unknown: AtomicUsize::new(0),
+                served: Mutex::new(served::ServedEpochs::new(Instant::now())),
                 sinks: Arc::default(),
                 next_subscription: AtomicU64::new(1),
                 relayed: IntCounter::new(
@@ -381,6 +385,10 @@ impl Upstreams {
 impl Inner {
     /// Takes the slot out of the table, so that the next demand starts anew.
     fn forget(&self, slot: &Arc<Slot>) {
+        if let Phase::Serving(feed) = &*slot.phase.borrow() {
+            let epoch = wire::Epoch(feed.announced().header().epoch.0);
+            self.served.lock().insert(Instant::now(), slot.id.clone(), epoch);
+        }
         self.rooms.remove_if(&slot.id, |_, known| Arc::ptr_eq(known, slot));
         slot.phase.send_replace(Phase::Closed);
     }

@@ -348,6 +348,10 @@ impl Link<'_> {
     /// Follows `session` from now on, if it can go on with what is here.
     fn accept(&mut self, session: Session) -> Result<Session, Error> {
         let Session { route, relay, epoch, .. } = &session;
+        let earliest = self.inner.served.lock().earliest(Instant::now(), &self.slot.id);
+        if *epoch < earliest {
+            return Err(Error::StaleEpoch { found: epoch.0, known: earliest.0 });
+        }
         self.receiver.accept(self.now_ms(), session.upstream(), *epoch)?;
         self.subscribed = *epoch;
         self.slot.is_cut_off.send_if_modified(std::mem::take);

@@ -204,6 +204,37 @@ async fn isolated_edge_continues_after_the_other_side_has_ended_the_stream() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
+async fn edge_does_not_return_to_the_isolated_stream_after_the_end() -> Result<()> {
+    let cluster = Cluster::with("[room]\npublish_grace = \"3s\"\n").await?;
+    let [o1, o2, o3, e1, e2] = &cluster.places;
+    let playlist = async || {
+        let response = http::get(e1.at(8080), &format!("/{ROOM}/main.m3u8")).await.ok()?;
+        Checker::new().observe(&response.text()).ok().cloned()
+    };
+    eventually("a playlist", &playlist).await?;
+    cluster.link_sides(Conditions::CUT);
+    cluster.moved_to(o1.id).await?;
+    let ended = eventually("the end", async || playlist().await.filter(|it| it.ended)).await?;
+    // The next stream makes the edge close its feed.
+    push(o1).await?;
+    sleep(Duration::from_secs(2)).await;
+    // As for a moment when a partition heals, the first node to respond has not heard of the move.
+    let link = |others: [&Place; 2], conditions| {
+        others.iter().for_each(|it| cluster.wan.network.set_both(e1.id, it.id, conditions));
+    };
+    link([o1, o3], Conditions::CUT);
+    link([o2, e2], Conditions::CLEAN);
+    if let Some(listed) = playlist().await {
+        assert_eq!(listed, ended);
+    }
+    link([o1, o3], Conditions::CLEAN);
+    let next = eventually("the next stream", async || playlist().await.filter(|it| !it.ended));
+    assert!(next.await?.media_sequence > ended.media_sequence);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn playlists_of_all_edges_begin_where_that_of_an_isolated_one_does() -> Result<()> {
     let (isolated, other) = media_sequences_after_reused_numbers("0.3").await?;
     assert!(other >= isolated, "{other} after {isolated}");
