@@ -218,7 +218,9 @@ impl Subscription {
             .find_map(closed)
             .into_iter()
             .for_each(|close| self.segments.measure(close));
-        self.segments.send_missing(&listed, resume.as_ref());
+        if self.segments.send_missing(&listed, resume.as_ref(), over) {
+            self.notify(FromHome::Resumed { msn: self.newest.unwrap_or_default().0 }).await?;
+        }
         Ok((cursor, over))
     }
 

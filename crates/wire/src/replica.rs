@@ -124,7 +124,7 @@ pub enum FromHome {
     /// The link lacks capacity for the room. The manifest and heartbeats continue; media that arrives is a probe and
     /// may stop again. Since 0.2.0.
     Suspended,
-    /// Media is live again.
+    /// Media is live again, after a suspension or a long outage.
     Resumed {
         /// The segment at which it continues. Missing bytes of earlier ones are sent only on request.
         msn: u64,

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use media::feed::MAX_SEGMENTS_LATE;
 use media::manifest::{Msn, SegmentClose, SegmentOpen};
 use media::track::VIDEO_TIMESCALE;
 use tokio::task::{AbortHandle, JoinSet};
@@ -18,7 +19,7 @@ use crate::playback::Playback;
 use crate::{Error, Source, first_frame, segment};
 
 /// Most segments that a returning subscriber may lack and still be sent as live media, so that its viewers miss no
-/// frame. One that lacks more gets the newest segment first, and its viewers wait for the others or skip them.
+/// frame. One that lacks more continues at the newest segment, as after a suspension.
 const MAX_LIVE_SEGMENTS: usize = 3;
 /// The same for short segments, as the time from the start of the first to that of the last.
 const MAX_LIVE_SPAN_MS: u64 = 6_000;
@@ -51,21 +52,33 @@ impl Segments {
         }
     }
 
-    /// Sends what a subscriber at `resume` lacks of the `listed` segments.
-    pub(super) fn send_missing(&mut self, listed: &[SegmentOpen], resume: Option<&Resume>) {
+    /// Sends what a subscriber at `resume` lacks of the `listed` segments. Returns whether it has to skip to the
+    /// newest one, which it does not in a stream that `is_over`.
+    pub(super) fn send_missing(
+        &mut self,
+        listed: &[SegmentOpen],
+        resume: Option<&Resume>,
+        is_over: bool,
+    ) -> bool {
         let missing = |open: &SegmentOpen| Some((*open, first_frame(resume, open)?));
         let mut missing: Vec<_> = listed.iter().filter_map(missing).collect();
-        let starts_ms = Vec::from_iter(missing.iter().map(|(open, _)| open.pdt_ms));
-        let is_near = resume.is_some() && is_near(&starts_ms);
-        let live = missing.split_off(if is_near { 0 } else { missing.len().saturating_sub(1) });
+        let opens = Vec::from_iter(missing.iter().map(|(open, _)| *open));
+        let in_order = resume.and_then(|resume| in_order_from(&opens, resume));
+        let live = missing.split_off(in_order.unwrap_or(opens.len().saturating_sub(1)));
         self.playback = Playback::joining();
         for (open, frame) in live {
             self.send_from(&open, frame);
+        }
+        let skips = resume.is_some() && in_order.is_none() && !is_over;
+        if skips {
+            // What is spare on this link may be another origin's share of the downlink. The gap is fetched on demand.
+            missing.clear();
         }
         for (age, (open, frame)) in (0..).zip(missing.into_iter().rev()) {
             let traffic = Traffic::Backfill(self.flow.clone(), age);
             self.send(open.msn, frame, traffic, Playback::default());
         }
+        skips
     }
 
     /// Sends a whole segment as live media.
@@ -136,22 +149,64 @@ impl Segments {
     }
 }
 
-/// Whether segments with these start times are few enough to be sent in order, as live media.
-fn is_near(starts_ms: &[u64]) -> bool {
-    starts_ms.len() <= MAX_LIVE_SEGMENTS
-        || starts_ms[0].abs_diff(starts_ms[starts_ms.len() - 1]) <= MAX_LIVE_SPAN_MS
+/// Index of the first `missing` segment that is sent in order, as live media. None if the subscriber is too far behind.
+fn in_order_from(missing: &[SegmentOpen], resume: &Resume) -> Option<usize> {
+    if is_near(missing) {
+        return Some(0);
+    }
+    // A subscriber that has just joined also lacks segments that its viewers are past.
+    let is_passed = |open: &&SegmentOpen| open.msn.0 < resume.msn && open.epoch.0 <= resume.epoch.0;
+    let passed = missing.iter().take_while(is_passed).count().min(missing.len() - 1);
+    // A suspended one reports a position that far behind, and skips anyway.
+    ((missing.len() - passed) as u64 <= MAX_SEGMENTS_LATE).then_some(passed)
+}
+
+/// Whether these segments are few enough to be sent in order.
+fn is_near(segments: &[SegmentOpen]) -> bool {
+    segments.len() <= MAX_LIVE_SEGMENTS
+        || segments[0].pdt_ms.abs_diff(segments[segments.len() - 1].pdt_ms) <= MAX_LIVE_SPAN_MS
 }
 
 #[cfg(test)]
 mod tests {
+    use media::manifest::{Epoch, PartNumber, TrackTimes};
+
     use super::*;
+
+    fn segments(count: u64, length_ms: u64) -> Vec<SegmentOpen> {
+        let open = |msn| SegmentOpen {
+            msn: Msn(msn),
+            epoch: Epoch(7),
+            config: 1,
+            discontinuity: false,
+            pdt_ms: msn * length_ms,
+            start: TrackTimes::default(),
+            first_part: PartNumber(0),
+        };
+        (0..count).map(open).collect()
+    }
 
     #[test]
     fn outage_of_a_few_seconds_is_made_up_in_order_whatever_the_segment_length() {
         for (length_ms, most) in [(1_000, 7), (2_000, 4), (8_000, 3)] {
-            let starts_ms = Vec::from_iter((0..20).map(|number| number * length_ms));
-            let near = (0..20).take_while(|count| is_near(&starts_ms[..*count])).last();
+            let near = (0..20).take_while(|count| is_near(&segments(*count, length_ms))).last();
             assert_eq!(near, Some(most), "{length_ms} ms");
+        }
+    }
+
+    #[test]
+    fn only_segments_ahead_of_the_viewers_count_as_missed() {
+        for (case, missing, epoch, playing, expected) in [
+            ("short outage", 4, 7, 1, Some(0)),
+            ("long outage", 10, 7, 5, None),
+            ("short outage during the backfill", 10, 7, 7, Some(7)),
+            ("long suspension", 10, 7, 9 - MAX_SEGMENTS_LATE, None),
+            ("ahead of this home", 10, 7, 12, Some(9)),
+            ("numbers of the other side of a partition", 10, 6, 12, None),
+            ("nothing", 0, 7, 3, Some(0)),
+        ] {
+            let resume = Resume { msn: playing, ..Resume::without_stream(wire::Epoch(epoch), 1) };
+            assert_eq!(in_order_from(&segments(missing, 2_000), &resume), expected, "{case}");
         }
     }
 }

@@ -16,6 +16,7 @@ use pair::{Arrivals, Pair, Watched, kbit, p99};
 use room::Room;
 
 const ROOM_KBIT: u64 = 2000;
+const FULL_HD_KBIT: u64 = 4500;
 
 fn seed() -> u64 {
     std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap())
@@ -288,6 +289,38 @@ async fn media_returns_after_an_outage() {
         println!("media {first:?} after an outage of {seconds} s");
         assert!(first <= ms(3000));
     }
+}
+
+/// Two 1080p rooms on a lossy link with 40 % to spare, whose subscriptions are lost for `seconds`. Returns them and the
+/// time of the loss, as soon as they are requested again.
+async fn lose_subscriptions(seconds: u64) -> (Pair, [Watched; 2], Instant) {
+    let pair = Pair::connect(link(150, 13.0).loss(0.01), seed()).await;
+    let mut watched = [4, 1].map(|viewers| pair.watch(&Room::start(FULL_HD_KBIT), viewers));
+    sleep(ms(10_500)).await;
+    watched.iter().for_each(Watched::unsubscribe);
+    let lost_at = measure(seconds).await;
+    watched.iter_mut().for_each(|room| pair.resubscribe(room));
+    (pair, watched, lost_at)
+}
+
+#[tokio::test(start_paused = true)]
+async fn viewers_and_playlists_skip_a_long_outage() {
+    let (_pair, watched, _) = lose_subscriptions(9).await;
+    measure(2).await;
+    for room in &watched {
+        let (listed, announced) = (room.feed.manifest().head(), room.feed.announced().head());
+        assert!(listed.msn.0 + 1 >= announced.msn.0, "the playlist is at {listed:?}");
+    }
+    let share = kbit(frames(&watched), measure(6).await) / (2 * FULL_HD_KBIT) as f64;
+    assert!(share >= 0.95, "{share:.2} of the media plays");
+}
+
+#[tokio::test(start_paused = true)]
+async fn viewers_miss_no_frame_of_a_short_outage() {
+    let (_pair, watched, lost_at) = lose_subscriptions(3).await;
+    measure(37).await;
+    let share = kbit(frames(&watched), lost_at) / (2 * FULL_HD_KBIT) as f64;
+    assert!(share >= 0.98, "{share:.2} of the media plays");
 }
 
 #[tokio::test(start_paused = true)]

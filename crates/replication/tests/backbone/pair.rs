@@ -12,6 +12,7 @@ use netlab::memory::Sockets;
 use parking_lot::Mutex;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use replication::{Input, SegmentReceiver, Upstream};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 use wire::control::Roles;
 use wire::endpoint::UdpBackend;
@@ -47,6 +48,17 @@ pub(crate) struct Arrivals(Arc<Mutex<Vec<(Instant, Duration, usize)>>>);
 pub(crate) struct Watched {
     pub(crate) feed: Feed,
     pub(crate) frames: Arrivals,
+    room: Arc<Room>,
+    viewers: u64,
+    receiver: Arc<Mutex<replication::Receiver>>,
+    subscription: AbortHandle,
+}
+
+impl Watched {
+    /// Gives the subscription up, as an edge does when heartbeats stop.
+    pub(crate) fn unsubscribe(&self) {
+        self.subscription.abort();
+    }
 }
 
 impl Pair {
@@ -104,23 +116,40 @@ impl Pair {
     /// Subscribes to `room` for so many viewers, and plays it as the edge does for FLV.
     pub(crate) fn watch(&self, room: &Arc<Room>, viewers: u64) -> Watched {
         let mut receiver = replication::Receiver::new(0, media::feed::Limits::default());
-        let (feed, peer) = (receiver.target().clone(), Arc::clone(&self.peer));
-        let mut rooms = self.rooms.0.lock();
+        let (feed, frames) = (receiver.target().clone(), Arrivals::default());
+        let receiver = Arc::new(Mutex::new(receiver));
+        let subscription = self.subscribe(room, viewers, Arc::clone(&receiver));
+        tokio::spawn(play(Arc::clone(room), feed.clone(), frames.clone()));
+        Watched { feed, frames, room: Arc::clone(room), viewers, receiver, subscription }
+    }
+
+    /// Subscribes again, from where the last subscription ended.
+    pub(crate) fn resubscribe(&self, watched: &mut Watched) {
+        let receiver = Arc::clone(&watched.receiver);
+        watched.subscription = self.subscribe(&watched.room, watched.viewers, receiver);
+    }
+
+    fn subscribe(
+        &self,
+        room: &Arc<Room>,
+        viewers: u64,
+        receiver: Arc<Mutex<replication::Receiver>>,
+    ) -> AbortHandle {
+        let (mut rooms, peer) = (self.rooms.0.lock(), Arc::clone(&self.peer));
         let (id, subscription) = (RoomId::new("live", "room").unwrap(), rooms.len() as u64);
-        rooms.push((Arc::clone(room), feed.clone()));
-        tokio::spawn(async move {
+        rooms.push((Arc::clone(room), receiver.lock().target().clone()));
+        let follow = async move {
             let (mut sender, mut stream) = peer.open_bi(StreamKind::Subscribe).await.unwrap();
-            let request = Subscribe { feed: id.into(), subscription, resume: None };
+            let resume = receiver.lock().resume(0);
+            let request = Subscribe { feed: id.into(), subscription, resume };
             sender.write_message(&request).await.unwrap();
             sender.write_message(&FromEdge::Viewers(viewers)).await.unwrap();
-            receiver.accept(0, Upstream::Home, wire::Epoch(1)).unwrap();
+            receiver.lock().accept(0, Upstream::Home, wire::Epoch(1)).unwrap();
             while let Ok(Some(message)) = stream.read_message::<FromHome>(MAX_CONTROL_BYTES).await {
-                let _ = receiver.handle(0, Input::Message(message)).unwrap();
+                let _ = receiver.lock().handle(0, Input::Message(message)).unwrap();
             }
-        });
-        let frames = Arrivals::default();
-        tokio::spawn(play(Arc::clone(room), feed.clone(), frames.clone()));
-        Watched { feed, frames }
+        };
+        tokio::spawn(follow).abort_handle()
     }
 
     /// Sends a message to the home every 50 ms, and times its echo.

@@ -111,7 +111,7 @@ fn entries_before(number: u64) -> Vec<Entry> {
             epoch: Epoch(1),
             config: 1,
             discontinuity: false,
-            pdt_ms: 0,
+            pdt_ms: number * FRAME_TICKS / 90,
             start: at,
             first_part: PartNumber(number / PART_FRAMES),
         }));
