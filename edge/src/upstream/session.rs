@@ -196,7 +196,7 @@ impl Session {
     }
 
     /// Passes a report of the node to the [`arbiter`], and responds if the decision on the room has changed. Detours
-    /// take no part: they end when they lack capacity.
+    /// around a slow path take no part: they end when they displace other rooms.
     ///
     /// # Errors
     /// When the stream breaks.
@@ -206,7 +206,7 @@ impl Session {
         slot: &Slot,
         shortage: Shortage,
     ) -> Result<(), Error> {
-        if matches!(self.route, Route::Detour(_)) {
+        if self.route == Route::Detour(Cause::Slow) {
             return Ok(());
         }
         arbiter::report(inner, slot, &self.peer, shortage);
