@@ -130,6 +130,8 @@ pub(super) struct Congestion {
     capacity: f64,
     min_rtt: Duration,
     min_rtt_at: Instant,
+    /// Since when the path has been idle with round trips far above the minimum, and the shortest of them.
+    longer_route: Option<(Instant, Duration)>,
     queue: Duration,
     phase: Phase,
     reduction: Option<Reduction>,
@@ -199,6 +201,7 @@ impl Congestion {
             capacity: 0.0,
             min_rtt: Duration::MAX,
             min_rtt_at: now,
+            longer_route: None,
             queue: Duration::ZERO,
             phase: Phase::Normal,
             reduction: None,
@@ -274,6 +277,8 @@ impl Congestion {
     /// waiting for the window or the pacer.
     pub(super) fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, is_limited: bool) {
         let rtt = now.saturating_duration_since(sent);
+        // Each single packet on a far longer route looks like the end of a pause.
+        self.watch_route(now, rtt);
         let silence = now.saturating_duration_since(std::mem::replace(&mut self.acked_at, now));
         let usual = self.min_rtt.saturating_add(self.queue);
         let gap =
@@ -303,6 +308,7 @@ impl Congestion {
                 (self.queue, self.queued_rounds) = (Duration::ZERO, 0);
                 return;
             }
+            self.longer_route = None;
             let small = self.window.min(SMALL_WINDOW);
             self.end_round(now, &round);
             let has_overflowed = round.lost > 0 && self.congested_at == Some(now);
@@ -324,6 +330,20 @@ impl Congestion {
         self.lost_at = Some(self.acked_at);
         self.round.lost += bytes;
         self.round.is_marked |= bytes == 0;
+    }
+
+    /// An idle path is never drained, so only time shows that its route has become longer.
+    fn watch_route(&mut self, now: Instant, rtt: Duration) {
+        let (since, least) = self.longer_route.take().unwrap_or((now, Duration::MAX));
+        let least = least.min(rtt);
+        if least <= self.min_rtt.saturating_add(CERTAIN_QUEUE) {
+            return;
+        }
+        if now < since + MIN_RTT_LIFE {
+            self.longer_route = Some((since, least));
+        } else {
+            (self.min_rtt, self.min_rtt_at) = (least, now);
+        }
     }
 
     fn end_round(&mut self, now: Instant, round: &Round) {

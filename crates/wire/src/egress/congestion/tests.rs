@@ -114,6 +114,21 @@ fn longer_route_is_not_taken_for_a_queue() {
 }
 
 #[test]
+fn idle_path_notices_a_longer_route_but_no_passing_queue() {
+    let Path { mut congestion, mut now, .. } = Path::new(20);
+    let mut idle = |seconds: u64, rtt_ms| {
+        for _ in 0..2 * seconds {
+            congestion.on_ack(now + Duration::from_millis(rtt_ms), now, 100, false);
+            now += Duration::from_millis(500);
+        }
+        congestion.min_rtt().unwrap().as_millis()
+    };
+    assert_eq!([idle(8, 150), idle(1, 20), idle(8, 150)], [20; 3]);
+    assert_eq!(idle(15, 45), 20, "a delayed acknowledgement");
+    assert_eq!([idle(5, 150), idle(7, 170)], [20, 150]);
+}
+
+#[test]
 fn slightly_longer_lossy_route_is_noticed_within_seconds() {
     let mut path = Path { loss: 0.02, ..Path::new(60) };
     path.run(10);
