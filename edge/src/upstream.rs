@@ -130,6 +130,7 @@ struct Slot {
     is_cut_off: watch::Sender<bool>,
     is_on_detour: AtomicBool,
     standing: arbiter::Standing,
+    fetch_turns: fetch::Turns,
     /// Time that retransmissions may take on the subscription's path.
     allowance_ms: AtomicU64,
     viewers: watch::Sender<Vec<Count>>,
@@ -361,6 +362,7 @@ impl Upstreams {
                     moves: watch::Sender::new(None),
                     is_on_detour: AtomicBool::new(false),
                     standing: arbiter::Standing::default(),
+                    fetch_turns: fetch::Turns::default(),
                     allowance_ms: AtomicU64::new(0),
                     viewers: watch::Sender::new(Vec::new()),
                     home: Mutex::new(None),

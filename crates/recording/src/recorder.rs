@@ -6,6 +6,7 @@
 
 mod capture;
 mod due;
+mod fetches;
 mod sweep;
 mod walk;
 

@@ -1,12 +1,14 @@
-//! Fetches of the bytes of one segment, when the stream that carried them was lost.
+//! Fetches of the bytes of one segment, when they were lost or skipped.
 
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use media::feed::Feed;
+use media::feed::{Feed, Lookup};
 use media::manifest::{Epoch, Msn};
+use parking_lot::Mutex;
 use replication::{Error, SegmentReceiver};
 use tokio::time::timeout;
 use tracing::debug;
@@ -21,6 +23,23 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time limit for the home to say whether it has the bytes.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Lets viewers and the recorder take turns at a segment, so that its bytes cross the link once.
+#[derive(Debug, Default)]
+pub(super) struct Turns(Mutex<HashMap<Msn, Weak<tokio::sync::Mutex<()>>>>);
+
+impl Turns {
+    async fn take(&self, msn: Msn) -> tokio::sync::OwnedMutexGuard<()> {
+        let turn = {
+            let mut turns = self.0.lock();
+            turns.retain(|_, turn| turn.strong_count() > 0);
+            let turn = turns.get(&msn).and_then(Weak::upgrade).unwrap_or_default();
+            turns.insert(msn, Arc::downgrade(&turn));
+            turn
+        };
+        turn.lock_owned().await
+    }
+}
 
 /// Fetches for one room.
 #[derive(Debug)]
@@ -62,6 +81,10 @@ impl Fetch for Fetcher {
 
 /// Asks the home, also when the stream comes through a regional relay: what was lost on that way may be lost there.
 async fn run(slot: &Slot, feed: &Feed, epoch: Epoch, msn: Msn) -> Result<bool, Error> {
+    let _turn = slot.fetch_turns.take(msn).await;
+    if matches!(feed.segment(epoch, msn), Lookup::Ready(_)) {
+        return Ok(true);
+    }
     let Some((home, address)) = slot.home.lock().clone() else { return Ok(false) };
     let peer = slot.links.get(&home, address).await?;
     let (mut sender, mut receiver) = peer.open_bi(StreamKind::Fetch).await?;
@@ -74,5 +97,23 @@ async fn run(slot: &Slot, feed: &Feed, epoch: Epoch, msn: Msn) -> Result<bool, E
             Ok(true)
         }
         _ => Ok(false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn one_fetch_of_a_segment_runs_at_a_time() {
+        let turns = Turns::default();
+        let first = turns.take(Msn(1)).await;
+        assert!(turns.take(Msn(1)).now_or_never().is_none());
+        assert!(turns.take(Msn(2)).now_or_never().is_some());
+        drop(first);
+        assert!(turns.take(Msn(1)).now_or_never().is_some());
+        assert_eq!(turns.0.lock().len(), 1);
     }
 }

@@ -11,11 +11,11 @@ use media::feed::{Lookup, Part};
 use media::manifest::{Epoch, Manifest, Msn, SegmentMeta, Status};
 use media::track::TrackId;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::fetches::Fetches;
 use super::{POLL, Shared, Stream};
 use crate::Result;
 use crate::names::RecordingId;
@@ -26,8 +26,6 @@ use crate::spool::Spooled;
 
 /// Interval at which the feed is read.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// Fetches of missing segments in one round; further ones wait for the next.
-const MAX_FETCHES: usize = 16;
 /// Time without a segment after which the subscription is renewed: an edge gives up on a room without a home.
 const RESUBSCRIBE: Duration = Duration::from_secs(15);
 /// Time between attempts to take a cover.
@@ -46,7 +44,7 @@ pub(super) async fn run(shared: Arc<Shared>, id: RecordingId, stop: Cancellation
         new_media: &new_media,
         spooled: BTreeMap::new(),
         window_start: None,
-        fetches: JoinSet::new(),
+        fetches: Fetches::default(),
         is_failing: false,
         is_flushed: true,
         since_ms: 0,
@@ -111,7 +109,7 @@ struct Capture<'a> {
     spooled: BTreeMap<Msn, Epoch>,
     /// Start of the live window when it was last read, and the epoch of its newest segment.
     window_start: Option<(Msn, Epoch)>,
-    fetches: JoinSet<bool>,
+    fetches: Fetches,
     is_failing: bool,
     /// No segment of the publisher was spooled since the last flush.
     is_flushed: bool,
@@ -187,11 +185,10 @@ impl Capture<'_> {
 
     /// Spools the new segments of the manifest. Returns the number of those that are still missing.
     async fn collect(&mut self, stream: &dyn Stream, manifest: &Manifest) -> u64 {
-        while self.fetches.try_join_next().is_some() {}
         // Just after a join the bytes are on their way.
-        let may_fetch = self.fetches.is_empty() && self.window_start.is_some();
+        let may_fetch = self.window_start.is_some();
         self.advance_window(manifest);
-        let mut missing = 0;
+        let (mut missing, mut wanted) = (0, Vec::new());
         for meta in manifest.segments().iter().filter(|meta| meta.duration.is_some()) {
             let (msn, epoch) = (meta.open.msn, meta.name_epoch());
             if self.spooled.get(&msn) == Some(&epoch) {
@@ -205,9 +202,7 @@ impl Capture<'_> {
                 continue;
             }
             let Lookup::Ready(parts) = stream.feed().segment(epoch, msn) else {
-                if may_fetch && self.fetches.len() < MAX_FETCHES {
-                    self.fetches.spawn(stream.fetch(epoch, msn));
-                }
+                wanted.push((epoch, msn));
                 missing += 1;
                 continue;
             };
@@ -220,6 +215,9 @@ impl Capture<'_> {
                 self.is_failing = written.is_err();
             }
             missing += u64::from(self.is_failing);
+        }
+        if may_fetch {
+            self.fetches.advance(stream, &wanted);
         }
         missing
     }
