@@ -10,6 +10,8 @@ import type { InitMessage, PartMessage } from './stream-socket';
 
 /** A part that begins further before the end of the last is of another timeline. */
 const MAX_OVERLAP_MS = 15_000;
+/** So is one that overlaps the last, but is dated this much later than its end: a short broadcast was followed by another. */
+const MAX_DATE_LEAD_MS = 1_000;
 /** Times of parts are rounded. */
 const ROUNDING_MS = 10;
 
@@ -24,7 +26,7 @@ export interface Splice {
 }
 
 export class Splicer {
-  private appended: { readonly init: Init; readonly endMs: number } | null = null;
+  private appended: { readonly init: Init; readonly endMs: number; readonly endDate: number } | null = null;
   private init: Init | null = null;
   private held: { readonly startMs: number; readonly media: Media[] } | null = null;
 
@@ -40,16 +42,17 @@ export class Splicer {
   }
 
   /** Null if the buffer cannot continue with this part: the timeline has restarted, or there are other tracks. */
-  takePart({ start, end }: PartMessage, bytes: Uint8Array<ArrayBuffer>): Splice | null {
+  takePart({ start, end, date }: PartMessage, bytes: Uint8Array<ArrayBuffer>): Splice | null {
     const { init, appended } = this;
     if (init === null) return null;
     if (appended !== null && (start < appended.endMs - MAX_OVERLAP_MS || tracksOf(init) !== tracksOf(appended.init))) return null;
+    if (appended !== null && start < appended.endMs - ROUNDING_MS && date > appended.endDate + MAX_DATE_LEAD_MS) return null;
     const isCovered = appended !== null && end <= appended.endMs + ROUNDING_MS;
     if (init !== appended?.init) this.held ??= { startMs: start, media: [init] };
     const { startMs, media } = this.held ?? { startMs: start, media: [] };
     media.push({ bytes });
     if (isCovered) return { media: [], replacesFromS: null };
-    [this.appended, this.held] = [{ init, endMs: end }, null];
+    [this.appended, this.held] = [{ init, endMs: end, endDate: date + end - start }, null];
     return { media, replacesFromS: appended !== null && startMs < appended.endMs - ROUNDING_MS ? startMs / 1000 : null };
   }
 }

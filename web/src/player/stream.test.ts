@@ -181,6 +181,13 @@ describe('the splicer', () => {
     expect([20_000, 20_200, 20_400].map(take)).toEqual([[0, null], [0, null], [4, 20]]);
   });
 
+  test('tells the next broadcast from repeated parts by its date', () => {
+    const dated = (start: number, date: number) => splicer.takePart({ ...part(start), date }, Uint8Array.of(0));
+    expect(dated(20_400, 60_000)?.media).toHaveLength(1);
+    expect(dated(18_000, 57_600)?.media).toHaveLength(0);
+    expect(dated(18_000, 70_000)).toBeNull();
+  });
+
   test('cannot continue with another timeline or other tracks', () => {
     expect(take(0)).toBeNull();
     init('audio', 'audio/mp4; codecs="mp4a.40.2"');

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use media::feed::Part;
-use media::manifest::{Config, Epoch, Manifest, PartNumber, SegmentMeta};
+use media::manifest::{Config, Epoch, Manifest, Msn, PartNumber, SegmentMeta};
 use media::track::{TrackId, Tracks};
 use tokio::time::Instant;
 
@@ -39,11 +39,20 @@ pub(super) struct Follower {
 #[derive(Debug, Clone, Copy)]
 struct Sent {
     epoch: Epoch,
+    msn: Msn,
     next: PartNumber,
     end_ms: u64,
 }
 
 impl Sent {
+    /// Whether a home without the past has begun its own numbers, as for the next broadcast.
+    fn is_unknown_to(self, manifest: &Manifest) -> bool {
+        let oldest = manifest.segments().front().map(|segment| segment.open);
+        oldest.is_some_and(|it| {
+            it.epoch > self.epoch && it.msn > self.msn && it.first_part < self.next
+        })
+    }
+
     /// Whether no frame is missing before `part`. A new home may have cut the part before it differently.
     fn is_followed_by(self, part: &Listed<'_>) -> bool {
         self.next == part.number
@@ -76,6 +85,9 @@ impl Follower {
         now: Instant,
         unix_ms: u64,
     ) -> Result<Vec<Chunk>, Close> {
+        if self.last.is_some_and(|last| last.is_unknown_to(manifest)) {
+            return Err(Close::Changed);
+        }
         let first = self.last.map_or_else(|| first_part(manifest, self.tracks), |last| last.next);
         let segments =
             manifest.segments().iter().skip_while(|segment| segment.next_part() <= first);
@@ -133,7 +145,8 @@ impl Follower {
         let chunk =
             Chunk::new(self.sequence, self.offset, *is_key, span.clone(), preamble, now, messages);
         (self.sequence, self.offset) = (self.sequence + 1, self.offset + chunk.len() as u64);
-        self.last = Some(Sent { epoch: segment.open.epoch, next: number.next(), end_ms: span.end });
+        let (epoch, msn) = (segment.open.epoch, segment.open.msn);
+        self.last = Some(Sent { epoch, msn, next: number.next(), end_ms: span.end });
         Ok(chunk)
     }
 }

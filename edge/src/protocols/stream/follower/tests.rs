@@ -140,3 +140,24 @@ fn key_part_begins_with_its_keyframe_after_a_move() {
         assert!(keys.len() >= 3 && keys.iter().all(|ms| ms % 2_000 == 0), "{keys:?}");
     }
 }
+
+#[test]
+fn viewers_reconnect_when_a_home_begins_its_own_numbers() {
+    let broadcast = |epoch, length_ms| {
+        let (mut home, mut out) =
+            (Segmenter::new(Settings::default(), identity(epoch)), Vec::new());
+        let feed = Feed::new(home.header(), Limits::default());
+        let follower = Follower::new("main".to_owned(), Tracks::All);
+        let mut edge = Edge { feed, follower, chunks: Vec::new() };
+        home.begin(now(0), &mut out);
+        configure(&mut home);
+        for (at, sample) in push(30, 0).into_iter().take_while(|(at, _)| *at < length_ms) {
+            home.push(now(at), sample, &mut out);
+            edge.take(&mut out);
+        }
+        edge
+    };
+    let (mut first, next) = (broadcast(1, LENGTH_MS), broadcast(2, 3_000));
+    let advanced = first.follower.advance(&next.feed.manifest(), |_, _| None, Instant::now(), 0);
+    assert_eq!(advanced.err(), Some(Close::Changed));
+}
