@@ -21,8 +21,9 @@ use crate::{Error, Source, first_frame, segment};
 /// Most segments that a returning subscriber may lack and still be sent as live media, so that its viewers miss no
 /// frame. One that lacks more continues at the newest segment, as after a suspension.
 const MAX_LIVE_SEGMENTS: usize = 3;
-/// The same for short segments, as the time from the start of the first to that of the last.
-const MAX_LIVE_SPAN_MS: u64 = 6_000;
+/// The same for short segments, as the time from the start of the first to that of the last. It covers an
+/// outage of 5 s and the time to reconnect after it.
+const MAX_LIVE_SPAN_MS: u64 = 8_500;
 
 pub(super) struct Segments {
     source: Arc<dyn Source>,
@@ -188,7 +189,7 @@ mod tests {
 
     #[test]
     fn outage_of_a_few_seconds_is_made_up_in_order_whatever_the_segment_length() {
-        for (length_ms, most) in [(1_000, 7), (2_000, 4), (8_000, 3)] {
+        for (length_ms, most) in [(1_000, 9), (2_000, 5), (8_000, 3)] {
             let near = (0..20).take_while(|count| is_near(&segments(*count, length_ms))).last();
             assert_eq!(near, Some(most), "{length_ms} ms");
         }
@@ -198,7 +199,7 @@ mod tests {
     fn only_segments_ahead_of_the_viewers_count_as_missed() {
         for (case, missing, epoch, playing, expected) in [
             ("short outage", 4, 7, 1, Some(0)),
-            ("long outage", 10, 7, 5, None),
+            ("long outage", 10, 7, 3, None),
             ("short outage during the backfill", 10, 7, 7, Some(7)),
             ("long suspension", 10, 7, 9 - MAX_SEGMENTS_LATE, None),
             ("ahead of this home", 10, 7, 12, Some(9)),

@@ -305,7 +305,7 @@ async fn lose_subscriptions(seconds: u64) -> (Pair, [Watched; 2], Instant) {
 
 #[tokio::test(start_paused = true)]
 async fn viewers_and_playlists_skip_a_long_outage() {
-    let (_pair, watched, _) = lose_subscriptions(9).await;
+    let (_pair, watched, _) = lose_subscriptions(11).await;
     measure(2).await;
     for room in &watched {
         let (listed, announced) = (room.feed.manifest().head(), room.feed.announced().head());
@@ -317,8 +317,8 @@ async fn viewers_and_playlists_skip_a_long_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn viewers_miss_no_frame_of_a_short_outage() {
-    let (_pair, watched, lost_at) = lose_subscriptions(3).await;
-    measure(37).await;
+    let (_pair, watched, lost_at) = lose_subscriptions(8).await;
+    measure(42).await;
     let share = kbit(frames(&watched), lost_at) / (2 * FULL_HD_KBIT) as f64;
     assert!(share >= 0.98, "{share:.2} of the media plays");
 }
