@@ -295,7 +295,7 @@ async fn media_returns_after_an_outage() {
 /// time of the loss, as soon as they are requested again.
 async fn lose_subscriptions(seconds: u64) -> (Pair, [Watched; 2], Instant) {
     let pair = Pair::connect(link(150, 13.0).loss(0.01), seed()).await;
-    let mut watched = [4, 1].map(|viewers| pair.watch(&Room::start(FULL_HD_KBIT), viewers));
+    let mut watched = [4, 1].map(|viewers| pair.watch(&Room::dated(FULL_HD_KBIT), viewers));
     sleep(ms(10_500)).await;
     watched.iter().for_each(Watched::unsubscribe);
     let lost_at = measure(seconds).await;
