@@ -17,7 +17,7 @@ const ROUND: usize = 2;
 pub(super) struct Fetches {
     /// Each returns its segment, and whether it has brought any frame.
     running: JoinSet<(Msn, bool)>,
-    /// Segments that let later ones go first, because the home may not have them.
+    /// Segments that let later ones go first, because the home may not have them. Bounded by the live window.
     fruitless: BTreeSet<Msn>,
 }
 
@@ -33,6 +33,7 @@ impl Fetches {
         if !self.running.is_empty() {
             return;
         }
+        self.fruitless.retain(|msn| missing.first().is_some_and(|(_, oldest)| msn >= oldest));
         if missing.iter().all(|(_, msn)| self.fruitless.contains(msn)) {
             self.fruitless.clear();
         }
