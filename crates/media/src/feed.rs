@@ -12,6 +12,7 @@
 //!
 //! The lock is held for short synchronous sections only; no reader holds it while rendering.
 
+mod catch_up;
 mod cursor;
 mod divergence;
 mod listing;
@@ -251,7 +252,8 @@ impl Feed {
 
     /// Applies a batch of entries: they become visible to readers together, once the bytes of every
     /// part among them are here. What is already known changes nothing. A batch that opens several
-    /// segments waits only for those of the last two. What a later home takes back stays published
+    /// segments waits only for those of the last two, and one that continues a playlist is published
+    /// part by part as they arrive. What a later home takes back stays published
     /// until it has said as much itself, so that the head of the stream never goes down; nor is there no
     /// playlist where there was one.
     ///
@@ -659,6 +661,7 @@ impl State {
 
     /// Publishes every leading batch whose bytes are all here. Returns whether there was one.
     fn advance(&mut self) -> bool {
+        self.split_off_arrived();
         let ready = self.ready();
         if ready == 0 || !self.catches_up(ready) || !self.keeps_playlist(ready) {
             return false;

@@ -533,6 +533,33 @@ fn starved_feed_hides_probes_and_continues_after_the_gap() {
     assert!(matches!(edge.segment(Epoch(7), Msn(15)), Lookup::Pending), "but can be fetched");
 }
 
+#[test]
+fn missed_parts_are_published_as_they_arrive() {
+    // With the second window, what was published and what follows do not adjoin.
+    for (first, expected) in [
+        (11, [(10, 12, 1), (10, 12, 2), (10, 13, 1), (10, 13, 2), (10, 14, 1), (11, 14, 2)]),
+        (13, [(10, 11, 2), (10, 11, 2), (10, 11, 2), (10, 11, 2), (10, 11, 2), (13, 14, 2)]),
+    ] {
+        let (home, edge) = (feed(), feed());
+        (10..=11).for_each(|msn| say_segment(&home, msn));
+        copy(&home, &edge);
+        (12..=14).for_each(|msn| say_segment(&home, msn));
+        home.apply(vec![window(first)]).unwrap();
+        edge.apply(home.attach().0).unwrap();
+        let mut seen = Vec::new();
+        for msn in (12..=14).map(Msn) {
+            for (index, frame) in (0..).zip(home.segment_frames(msn, 0).unwrap().frames) {
+                edge.push(msn, index, frame).unwrap();
+                let (window, head) = (edge.manifest().window(), edge.manifest().head());
+                seen.extend((index % 2 == 1).then_some((window.first.0, head.msn.0, head.parts)));
+            }
+        }
+        assert_eq!(seen, expected);
+        assert_eq!(edge.manifest().dump(), home.manifest().dump());
+        assert_eq!(edge.counters().published_incomplete, 0);
+    }
+}
+
 /// A home under `epoch` that seals the newest segment of `past`, and continues from `dts` with so many segments.
 fn successor(past: &Feed, epoch: u64, dts: u64, segments: u64) -> Feed {
     let (feed, last) = (feed(), past.announced().last().unwrap().clone());
