@@ -89,12 +89,12 @@ async fn reordering_is_not_congestion() {
     delivers(Conditions { reordered: 0.1, ..link(40, 1000.0) }, 20, ms(90)).await;
 }
 
-/// 20 rooms on a link that falls to `share` of what they need, and recovers.
-async fn degrades(rtt_ms: u64, share: f64, queue_ms: u64) {
+/// 20 rooms on a link that falls to `share` of what they need, `onset_ms` after their key frames, and recovers.
+async fn degrades(rtt_ms: u64, share: f64, queue_ms: u64, onset_ms: u64) {
     let pair =
         Pair::connect(Conditions { queue: ms(queue_ms), ..link(rtt_ms, 200.0) }, seed()).await;
     let (watched, chat) = (watch_rooms(&pair, 20), pair.chat().await);
-    measure(4).await;
+    sleep(ms(4000 + onset_ms)).await;
     let capacity_kbit = share * (20 * ROOM_KBIT) as f64;
     pair.change(|link| link.mbit(capacity_kbit / 1000.0));
     measure(8).await;
@@ -131,25 +131,27 @@ async fn degrades(rtt_ms: u64, share: f64, queue_ms: u64) {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn half_the_capacity_with_a_deep_queue() {
-    degrades(150, 0.5, 1000).await;
+    degrades(150, 0.5, 1000, 0).await;
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn half_the_capacity_with_a_shallow_queue() {
-    degrades(150, 0.5, 20).await;
+    for onset_ms in (0..2000).step_by(400) {
+        degrades(150, 0.5, 20, onset_ms).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn most_of_the_capacity_with_a_deep_queue() {
-    degrades(40, 0.8, 1000).await;
+    degrades(40, 0.8, 1000, 0).await;
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn most_of_the_capacity_with_a_shallow_queue() {
-    degrades(40, 0.8, 20).await;
+    degrades(40, 0.8, 20, 0).await;
 }
 
 /// Each path holds less than 32 KiB with its queue. At this rate, what quinn has in advance alone takes 0.2 s.
@@ -295,7 +297,7 @@ async fn media_returns_after_an_outage() {
 /// time of the loss, as soon as they are requested again.
 async fn lose_subscriptions(seconds: u64) -> (Pair, [Watched; 2], Instant) {
     let pair = Pair::connect(link(150, 13.0).loss(0.01), seed()).await;
-    let mut watched = [4, 1].map(|viewers| pair.watch(&Room::dated(FULL_HD_KBIT), viewers));
+    let mut watched = [4, 1].map(|viewers| pair.watch(&Room::start(FULL_HD_KBIT), viewers));
     sleep(ms(10_500)).await;
     watched.iter().for_each(Watched::unsubscribe);
     let lost_at = measure(seconds).await;
@@ -321,6 +323,24 @@ async fn viewers_miss_no_frame_of_a_short_outage() {
     measure(42).await;
     let share = kbit(frames(&watched), lost_at) / (2 * FULL_HD_KBIT) as f64;
     assert!(share >= 0.98, "{share:.2} of the media plays");
+}
+
+#[tokio::test(start_paused = true)]
+async fn playlist_advances_while_a_short_outage_is_made_up() {
+    let (_pair, [top, _other], _) = lose_subscriptions(7).await;
+    let (mut published, mut pause) = (top.feed.published(), Duration::ZERO);
+    let (since, mut grown_at) = (Instant::now(), Instant::now());
+    let mut head = top.feed.manifest().head();
+    while since.elapsed() < ms(15_000) {
+        published.changed().await.unwrap();
+        let before = std::mem::replace(&mut head, top.feed.manifest().head());
+        if before != head {
+            pause = pause.max(std::mem::replace(&mut grown_at, Instant::now()).elapsed());
+        }
+    }
+    println!("the playlist stood for up to {pause:?}");
+    assert!(pause <= ms(1000));
+    assert_eq!(top.feed.counters().published_incomplete, 0);
 }
 
 #[tokio::test(start_paused = true)]

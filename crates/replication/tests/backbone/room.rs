@@ -37,15 +37,6 @@ pub(crate) struct Room {
 
 impl Room {
     pub(crate) fn start(kbit: u64) -> Arc<Self> {
-        Self::with(kbit, false)
-    }
-
-    /// A room whose segments have dates, by which the home measures an outage.
-    pub(crate) fn dated(kbit: u64) -> Arc<Self> {
-        Self::with(kbit, true)
-    }
-
-    fn with(kbit: u64, is_dated: bool) -> Arc<Self> {
         let header = Header {
             epoch: Epoch(1),
             generation: 1,
@@ -67,7 +58,7 @@ impl Room {
         let (began, closed) = (Instant::now(), CancellationToken::new());
         let (opus, subscribers) = Default::default();
         let room = Arc::new(Self { feed, opus, began, subscribers, closed });
-        tokio::spawn(Arc::clone(&room).publish(kbit, is_dated));
+        tokio::spawn(Arc::clone(&room).publish(kbit));
         room
     }
 
@@ -76,14 +67,14 @@ impl Room {
         self.began + Duration::from_secs(dts) / 90_000
     }
 
-    async fn publish(self: Arc<Self>, kbit: u64, is_dated: bool) {
+    async fn publish(self: Arc<Self>, kbit: u64) {
         let size = usize::try_from(kbit * 250 / (SEGMENT_FRAMES - 1 + KEY_WEIGHT)).unwrap();
         let key_frame = Bytes::from(vec![0; size * KEY_WEIGHT as usize]);
         for number in 0..u64::MAX {
             let dts = number * FRAME_TICKS;
             sleep_until(self.published_at(dts)).await;
             if number % PART_FRAMES == 0 {
-                self.feed.apply(entries_before(number, is_dated)).unwrap();
+                self.feed.apply(entries_before(number)).unwrap();
             }
             let key = number % SEGMENT_FRAMES == 0;
             let payload = if key { key_frame.clone() } else { key_frame.slice(..size) };
@@ -94,7 +85,7 @@ impl Room {
 }
 
 /// The entries between frame `number`, which begins a part, and the one before it.
-fn entries_before(number: u64, is_dated: bool) -> Vec<Entry> {
+fn entries_before(number: u64) -> Vec<Entry> {
     let at = TrackTimes { video: Some(number * FRAME_TICKS), audio: None };
     let mut entries = Vec::new();
     if let Some(last) = number.checked_sub(1) {
@@ -120,7 +111,7 @@ fn entries_before(number: u64, is_dated: bool) -> Vec<Entry> {
             epoch: Epoch(1),
             config: 1,
             discontinuity: false,
-            pdt_ms: if is_dated { number * FRAME_TICKS / 90 } else { 0 },
+            pdt_ms: number * FRAME_TICKS / 90,
             start: at,
             first_part: PartNumber(number / PART_FRAMES),
         }));

@@ -105,8 +105,12 @@ const GRANTED_GAIN: f64 = 1.1;
 const GRANTED_STEP: f64 = 1.25;
 /// Time after congestion in which the window stays close to the bandwidth-delay product.
 const CAUTION: Duration = Duration::from_secs(3);
+/// The same after the end of a hold.
+const AFTER_HOLD: Duration = CAUTION.saturating_sub(HOLD);
 /// Products that it may reach then.
 const PROBE_GAIN: f64 = 1.12;
+/// The least of that in a shallow queue: enough to show a rate that is [`RISING`].
+const SHALLOW_PROBE_GAIN: f64 = 1.07;
 /// The same after the delivery rate has risen by the factor [`RISING`].
 const RISING_GAIN: f64 = 1.6;
 const RISING: f64 = 1.06;
@@ -140,6 +144,8 @@ pub(super) struct Congestion {
     heavy_rounds: u32,
     /// The queue at the last overflow, until a reduction has shortened it.
     overflow_queue: Option<Duration>,
+    /// The longest queue of the last period of congestion: the depth of the buffer, as far as it is known.
+    deepest_queue: Duration,
     congested_at: Option<Instant>,
     overloaded_at: Option<Instant>,
     acked_at: Instant,
@@ -208,6 +214,7 @@ impl Congestion {
             queued_rounds: 0,
             heavy_rounds: 0,
             overflow_queue: None,
+            deepest_queue: Duration::ZERO,
             congested_at: None,
             overloaded_at: None,
             acked_at: now,
@@ -367,6 +374,8 @@ impl Congestion {
         let is_queued =
             self.queued_rounds >= needed || self.queue > CERTAIN_QUEUE || round.is_marked;
         if is_queued || self.queue + round.spread() > BURST_QUEUE {
+            let known = if self.is_cautious(now) { self.deepest_queue } else { Duration::ZERO };
+            self.deepest_queue = known.max(self.queue + round.spread());
             self.congested_at = Some(now);
             if self.is_overloaded() {
                 self.overloaded_at = Some(now);
@@ -476,6 +485,8 @@ impl Congestion {
     fn grown(&self, now: Instant, round: &Round) -> u64 {
         let best = self.best_rate(RATE_ROUNDS);
         let is_held = self.reduction.is_some_and(|last| now < last.at + last.hold);
+        // A held window stays below the product, so the lack of congestion since then says nothing about the path.
+        let was_held = self.reduction.is_some_and(|last| now < last.at + last.hold + AFTER_HOLD);
         // One segment in two rounds is CUBIC's Reno-friendly rate (RFC 9438 section 4.3).
         let linear = self.window + SEGMENT_BYTES as u64 / 2;
         let cubic = self.reduction.map_or(0, |last| last.cubic(now));
@@ -484,8 +495,8 @@ impl Congestion {
         let is_rising = best > RISING * self.rates[2..].iter().copied().fold(0.0, f64::max);
         let fast = if self.queued_rounds > 0 || self.heavy_rounds > 0 || is_held {
             0
-        } else if self.is_cautious(now) {
-            let gain = if is_rising { RISING_GAIN } else { PROBE_GAIN };
+        } else if self.is_cautious(now) || was_held {
+            let gain = if is_rising { RISING_GAIN } else { self.probe_gain() };
             product(best * gain, self.min_rtt.max(MIN_SIZING_RTT))
         } else if round.has_backlog() && !is_rising && self.queue + round.spread() > STEADY_QUEUE {
             scaled(self.window, FULL_GAIN)
@@ -493,6 +504,13 @@ impl Congestion {
             2 * self.window
         };
         gentle.max(fast).min(bound)
+    }
+
+    /// A probe takes half of the buffer at most. One that fills it loses the key frames that follow, and their
+    /// retransmissions.
+    fn probe_gain(&self) -> f64 {
+        let share = (self.deepest_queue / 2).div_duration_f64(self.min_rtt.max(MIN_SIZING_RTT));
+        (1.0 + share).clamp(SHALLOW_PROBE_GAIN, PROBE_GAIN)
     }
 
     fn reduce(&mut self, now: Instant, from: u64, to: u64, hold: Duration) {

@@ -188,6 +188,18 @@ fn window_does_not_double_on_a_path_that_stays_full() {
 }
 
 #[test]
+fn window_does_not_double_when_a_hold_ends() {
+    let mut path = Path::new(150);
+    path.run(20);
+    // CUBIC's plateau is just below the product, so the hold ends without a queue.
+    let (pipe, now) = (product(path.capacity, path.rtt), path.now);
+    path.congestion.reduce(now, scaled(pipe, 0.97), scaled(pipe, 0.85), SHARED_HOLD);
+    path.congestion.congested_at = Some(now);
+    let (_, queue) = path.run(SHARED_HOLD.as_secs() + 2);
+    assert!(queue < Duration::from_millis(30), "{queue:?}");
+}
+
+#[test]
 fn late_acknowledgement_does_not_raise_the_capacity() {
     let Path { mut congestion, mut now, .. } = Path::new(80);
     full_shallow_rounds(&mut congestion, &mut now, &[400_000; 12]);
