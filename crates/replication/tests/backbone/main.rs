@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use netlab::Conditions;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use wire::StreamKind;
 
 use pair::{Arrivals, Pair, Watched, kbit, p99};
@@ -332,12 +332,13 @@ async fn playlist_advances_while_a_short_outage_is_made_up() {
     let (since, mut grown_at) = (Instant::now(), Instant::now());
     let mut head = top.feed.manifest().head();
     while since.elapsed() < ms(15_000) {
-        published.changed().await.unwrap();
+        timeout(ms(15_000), published.changed()).await.unwrap().unwrap();
         let before = std::mem::replace(&mut head, top.feed.manifest().head());
         if before != head {
             pause = pause.max(std::mem::replace(&mut grown_at, Instant::now()).elapsed());
         }
     }
+    pause = pause.max(grown_at.elapsed());
     println!("the playlist stood for up to {pause:?}");
     assert!(pause <= ms(1000));
     assert_eq!(top.feed.counters().published_incomplete, 0);

@@ -111,7 +111,7 @@ const AFTER_HOLD: Duration = CAUTION.saturating_sub(HOLD);
 const PROBE_GAIN: f64 = 1.12;
 /// The least of that in a shallow queue: enough to show a rate that is [`RISING`].
 const SHALLOW_PROBE_GAIN: f64 = 1.07;
-/// The same after the delivery rate has risen by the factor [`RISING`].
+/// The gain after the delivery rate has risen by the factor [`RISING`].
 const RISING_GAIN: f64 = 1.6;
 const RISING: f64 = 1.06;
 /// Growth in a round after that time, while a backlog is sent through a queue and the rate does not rise. Such a path
@@ -506,8 +506,8 @@ impl Congestion {
         gentle.max(fast).min(bound)
     }
 
-    /// A probe takes half of the buffer at most. One that fills it loses the key frames that follow, and their
-    /// retransmissions.
+    /// A probe takes half of the buffer, within these bounds. One that fills it loses the key frames that follow, and
+    /// their retransmissions.
     fn probe_gain(&self) -> f64 {
         let share = (self.deepest_queue / 2).div_duration_f64(self.min_rtt.max(MIN_SIZING_RTT));
         (1.0 + share).clamp(SHALLOW_PROBE_GAIN, PROBE_GAIN)
